@@ -1,5 +1,8 @@
 //! Parameters and results of taking hosts down for patches and reboots.
 
+pub mod firewall;
+pub mod fstab;
+
 use super::plan::{Check, Verdict};
 use super::{OperationKind, OperationState, OperationSummary};
 use crate::{ClusterId, HostId, OperationId, Timestamp};
@@ -68,10 +71,12 @@ pub enum RebootRisk {
     Paused,
     /// Under `synchronous_mode_strict`, commits would block without the host.
     Synchronous,
+    /// `/etc/fstab` names another data disk, or has an entry that would stop the boot or the kubelet.
+    Fstab,
 }
 
 impl RebootRisk {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Outage,
         Self::Failover,
         Self::Replica,
@@ -80,6 +85,7 @@ impl RebootRisk {
         Self::Firewall,
         Self::Paused,
         Self::Synchronous,
+        Self::Fstab,
     ];
 
     /// The name in the API, which is also the name of the check.
@@ -93,6 +99,7 @@ impl RebootRisk {
             Self::Firewall => "firewall",
             Self::Paused => "paused",
             Self::Synchronous => "synchronous",
+            Self::Fstab => "fstab",
         }
     }
 
@@ -106,6 +113,7 @@ impl RebootRisk {
             Self::Firewall => "Another tool restores the firewall rules at boot",
             Self::Paused => "Accept that a paused Patroni does not start PostgreSQL",
             Self::Synchronous => "Accept that commits block without a synchronous replica",
+            Self::Fstab => "Boot with /etc/fstab as it is",
         }
     }
 

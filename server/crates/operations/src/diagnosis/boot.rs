@@ -9,17 +9,16 @@ use crate::context::Planner;
 use crate::effect::StartChange;
 use crate::error::CallError;
 use crate::{membership, service};
-use firewall::RuleLoss;
+use firewall::FirewallReport;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::CauseKind;
-use quorate_domain::names::split_url;
-use quorate_domain::operations::host_maintenance::RebootRisk;
+use quorate_domain::operations::host_maintenance::{RebootRisk, fstab};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Command, Host};
 use std::time::Duration;
 
-const SCRIPT: &str = include_str!("boot.sh");
+const SCRIPT: &str = concat!(include_str!("boot/units.sh"), include_str!("boot.sh"));
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[quorate_macros::boxed_futures]
@@ -43,7 +42,8 @@ impl Planner {
         accepted: &[RebootRisk],
     ) -> Result<Vec<Check>, CallError> {
         let mut record = self.clusters.cluster(cluster).await?.ok_or("the cluster was removed")?;
-        let peer_urls: Vec<String> = record.members.iter().map(|member| member.peer_url.clone()).collect();
+        let peer_urls: Vec<String> =
+            record.members.iter().filter(|member| member.name != name).map(|member| member.peer_url.clone()).collect();
         record.members.retain(|member| member.name == name);
 
         let mut member =
@@ -55,8 +55,10 @@ impl Planner {
 
         let host = self.connect(member.record.host.as_ref().ok_or("its host is not registered")?, name).await?;
         let report = read_report(&host, &member).await?;
+        let firewall = FirewallReport::read(&host, &member.record).await?;
 
-        let mut faults = report_faults(&report, &member.record, &membership::addresses_of(&peer_urls), accepted);
+        let mut faults = report_faults(&report, name, accepted);
+        faults.extend(firewall.faults(name, &membership::addresses_of(&peer_urls), accepted));
         faults.extend(start_fault(&member));
         faults.extend(restart_policy_fault(&host, &member.record).await?);
         Ok(faults)
@@ -67,10 +69,11 @@ async fn read_report(host: &Host, member: &InspectedMember) -> Result<String, Ca
     let layout = &member.record.layout;
     let unit = if layout.is_static_pod() { "kubelet.service" } else { &layout.unit };
     let engine = layout.container.as_ref().map_or("", |container| &container.engine);
+    let container = layout.container.as_ref().map_or("", |container| &container.name);
     let config = member.host.as_ref().and_then(|host| host.config.as_ref());
     let wal_dir = config.and_then(|config| config.path("wal-dir")).unwrap_or_default();
 
-    let command = Command::script(SCRIPT, &[unit, engine, &member.record.data_dir, &wal_dir]);
+    let command = Command::script(SCRIPT, &[unit, engine, container, &member.record.data_dir, &wal_dir]);
     let report = host.run(command.root().deadline(TIMEOUT)).await?.text().into_owned();
     match report.trim_end().ends_with("end=1") {
         true => Ok(report),
@@ -102,14 +105,19 @@ async fn restart_policy_fault(host: &Host, member: &ClusterMemberRecord) -> Resu
         .then(|| Check::new("autostart", &member.name, Verdict::Fail, "the container does not start at boot", advice)))
 }
 
-fn report_faults(report: &str, member: &ClusterMemberRecord, peers: &[String], accepted: &[RebootRisk]) -> Vec<Check> {
+fn report_faults(report: &str, name: &str, accepted: &[RebootRisk]) -> Vec<Check> {
     let values = |key: &'static str| report.lines().filter_map(move |line| line.strip_prefix(key));
-    let (name, mut faults) = (&member.name, Vec::new());
+    let mut faults = Vec::new();
 
     for unit in values("disabled=") {
         let message = format!("{unit} does not start at boot");
         faults.push(Check::new("autostart", name, Verdict::Fail, message, format!("Run `systemctl enable {unit}`")));
     }
+    for container in values("unless_stopped=") {
+        let message = format!("this Podman does not start {container} at boot, because its policy is unless-stopped");
+        faults.push(Check::new("autostart", name, Verdict::Fail, message, "Set its restart policy to always"));
+    }
+
     for path in values("volatile=") {
         let message = format!("the data under {path} is in memory, and a reboot deletes it");
         faults.push(Check::new("data_dir", name, Verdict::Fail, message, "Move the data to a disk"));
@@ -119,19 +127,23 @@ fn report_faults(report: &str, member: &ClusterMemberRecord, peers: &[String], a
         faults.push(RebootRisk::Mount.check(accepted, name, message, "Give it a working entry in /etc/fstab"));
     }
 
-    for (_, port) in [&member.client_url, &member.peer_url].into_iter().filter_map(|url| split_url(url).ok()) {
-        faults.extend(firewall::rule_loss(values("current="), values("saved="), port, peers).map(|loss| match loss {
-            RuleLoss::Closes => {
-                let message = format!("the firewall's permanent rules do not open port {port}");
-                RebootRisk::Firewall.check(accepted, name, message, "Add a permanent rule")
-            }
-            RuleLoss::Opens => {
-                let message =
-                    format!("the firewall rules for port {port} are not permanent, so a reboot opens it to everyone");
-                Check::new("firewall", name, Verdict::Warn, message, "Save the rules, and enable the firewall at boot")
-            }
-        }));
+    for mount in values("contradicted=") {
+        let message = format!("a boot mounts {mount}, but the current data is on another file system");
+        faults.push(RebootRisk::Fstab.check(accepted, name, message, "Correct /etc/fstab or the mount unit"));
     }
+    for entry in values("unmountable=") {
+        if let [target, fs_type, options, reason] = Vec::from_iter(entry.splitn(4, ' '))[..]
+            && fstab::stops_boot(target, fs_type, options)
+        {
+            let message = format!("the boot would stop in emergency mode: /etc/fstab requires {target}, but {reason}");
+            faults.push(RebootRisk::Fstab.check(accepted, name, message, "Correct the entry or add the option nofail"));
+        }
+    }
+    for device in values("swap=") {
+        let message = format!("a boot enables the swap space {device}, and the kubelet does not start with swap");
+        faults.push(RebootRisk::Fstab.check(accepted, name, message, "Remove the entry from /etc/fstab"));
+    }
+
     faults.dedup();
     faults
 }

@@ -42,10 +42,19 @@ async fn soak_boot_faults_stop_the_plan() {
         ("echo 'UUID=1234-abcd /var/lib/etcd ext4 nofail' >/etc/fstab", "mount"),
         ("echo '/var/lib/etcd /var/lib/etcd none bind,noauto' >/etc/fstab", "mount"),
         ("sed -i s/,noauto// /etc/fstab", ""),
+        ("mkdir /srv/old; sed -i.good 's|^/var/lib/etcd|/srv/old|' /etc/fstab", "fstab"),
+        ("cp /etc/fstab.good /etc/fstab; echo '/srv/old /var/lib none bind' >>/etc/fstab", "fstab"),
+        ("cp /etc/fstab.good /etc/fstab; echo 'UUID=1234-abcd /backup ext4 defaults' >>/etc/fstab", "fstab"),
+        ("sed -i s/defaults/nofail/ /etc/fstab", ""),
         (&share_kernel, "console_host"),
         (&format!("mount --bind /run/id {boot_id}; {ssh_only}"), "firewall"),
+        (
+            "nft 'add table ip filter; add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }'",
+            "firewall",
+        ),
         ("systemctl start nftables; nft add rule inet f input tcp dport 2379-2380 accept", "firewall"),
         (r#"nft list ruleset >/etc/etcd.nft; echo 'include "/etc/*.nft"' >/etc/nftables.conf"#, ""),
+        (r"sed -i 's/tcp dport 2379/ip saddr 10.77.0.1 &/' /etc/etcd.nft", "firewall"),
         ("systemctl disable --now nftables", ""),
     ] {
         cluster.assert_boot_fault(script, expected).await;
