@@ -3,6 +3,7 @@
 
 mod alarm;
 pub mod banner;
+pub mod baseline;
 mod capabilities;
 mod client_url;
 pub mod config;

@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use quorate_domain::backups::continuous::ChangeRange;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
-use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::baseline::{Baseline, Moment};
 use quorate_domain::clusters::verdict::MemberVerdict;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
@@ -107,6 +108,19 @@ pub trait ClusterStore: Send + Sync {
 
     async fn restore_history(&self, _id: &ClusterId) -> Result<RestoreHistory, StoreError> {
         Ok(RestoreHistory::default())
+    }
+
+    async fn baseline(&self, _member: &ClusterMemberRecord, _at: Moment) -> Result<Option<Baseline>, StoreError> {
+        Ok(None)
+    }
+
+    async fn set_baseline(
+        &self,
+        _member: &ClusterMemberRecord,
+        _at: Moment,
+        _state: &Baseline,
+    ) -> Result<(), StoreError> {
+        Ok(())
     }
 
     /// The recorded revisions of a cluster, oldest first.

@@ -8,6 +8,7 @@ mod probe;
 pub(crate) mod sample;
 mod stop_check;
 mod trial;
+mod volumes;
 
 pub(crate) use probe::LOG_LINES;
 pub(crate) use trial::Trials;
@@ -103,6 +104,8 @@ impl Planner {
         let console =
             console.unwrap_or_else(|_| previous?.console.clone().filter(|cause| cause.kind == CauseKind::Login));
 
+        self.record_volumes(record, view, &members).await;
+
         // The inputs of a healthy fleet would only take memory.
         let mut members: Vec<MemberDiagnosis> = members.into_iter().map(|member| member.diagnosis).collect();
         members.iter_mut().filter(|member| member.causes.is_empty()).for_each(|member| member.input = None);
@@ -149,7 +152,8 @@ impl Planner {
     }
 
     async fn inspect_once(&self, record: &ClusterRecord, symptoms: &Symptoms) -> Vec<InspectedMember> {
-        let inspect = |member| Box::pin(self.inspect_host(member, symptoms.down.contains(&member.name)));
+        let inspect =
+            |member| Box::pin(self.inspect_with_volumes(record, member, symptoms.down.contains(&member.name)));
         let hosts = join_all(record.members.iter().map(inspect)).await;
         let running = |host: &HostResult| host.as_ref().ok()?.1.running.clone();
         let version = hosts.iter().filter_map(|host| running(host)?.version).min().unwrap_or(record.version);

@@ -124,6 +124,7 @@ impl Engine {
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
         Box::pin(self.0.planner.check_shutdowns(kind, &mut plan)).await;
         Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
+        self.0.planner.check_volumes(&mut plan).await?;
         self.0.planner.check_sources(kind, &mut plan).await;
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_firewall_steps(&mut plan).await?;

@@ -10,6 +10,7 @@ mod other_systems;
 mod quota;
 mod reinstalled;
 mod silence;
+mod volumes;
 
 use super::cluster::LabCluster;
 use super::writer::BackgroundWriter;

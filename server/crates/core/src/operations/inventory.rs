@@ -7,8 +7,9 @@ use async_trait::async_trait;
 use quorate_domain::backups::continuous::ChangeRange;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
-use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::baseline::{Baseline, Moment};
 use quorate_domain::clusters::verdict::MemberVerdict;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
@@ -226,6 +227,16 @@ impl ClusterStore for ConsoleInventory {
 
     async fn restore_history(&self, id: &ClusterId) -> Result<RestoreHistory, StoreError> {
         self.0.store.restore_history(id).await
+    }
+
+    async fn baseline(&self, member: &ClusterMemberRecord, at: Moment) -> Result<Option<Baseline>, StoreError> {
+        self.0.store.baseline(member, at).await
+    }
+
+    async fn set_baseline(&self, member: &ClusterMemberRecord, at: Moment, state: &Baseline) -> Result<(), StoreError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.set_baseline(member, at, state).await?;
+        tx.commit().await
     }
 
     async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {

@@ -75,7 +75,9 @@ impl InspectedMember {
     fn restart_blocker(&self, tolerated: &[CauseKind]) -> Option<&Cause> {
         let is_running = self.diagnosis.running || self.host.as_ref().is_some_and(|host| host.facts.is_ready);
         let blocks_restart = |cause: &&Cause| {
-            is_running || matches!(cause.kind, CauseKind::HarmfulSetting | CauseKind::DataLost | CauseKind::DataInUse)
+            is_running
+                || self.volume_change().is_some()
+                || matches!(cause.kind, CauseKind::HarmfulSetting | CauseKind::DataLost | CauseKind::DataInUse)
         };
         self.diagnosis.blockers().filter(blocks_restart).find(|cause| !tolerated.contains(&cause.kind))
     }

@@ -2,6 +2,7 @@
 
 use super::{LinkFault, LogLine};
 use crate::backups::snapshots::SurvivorState;
+use crate::clusters::baseline::VolumeChange;
 use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
 use crate::pki::CertificateInfo;
@@ -169,4 +170,6 @@ pub enum Data {
     Missing,
     /// This mount point is not mounted.
     Unmounted(String),
+    /// The directory is not on its recorded file system. Also set for an etcd that runs there by accident.
+    OtherVolume(VolumeChange),
 }

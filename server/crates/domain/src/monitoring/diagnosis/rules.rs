@@ -46,6 +46,11 @@ pub struct ExpectedMemberState<'a> {
 
 /// The causes of one member, worst first.
 pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Vec<Cause> {
+    // Wrong owners, missing files and foreign data only follow from the wrong file system.
+    if let Some(Data::OtherVolume(change)) = &host.data {
+        return [change.cause()].into_iter().chain(host.next.iter().flat_map(setting_causes)).collect();
+    }
+
     let mut causes = Vec::from_iter(expected.foreign_cluster.map(|(id, has_leader)| {
         let evidence = format!("its endpoint serves another cluster (ID {id}), so clients can reach the wrong data");
         match has_leader {
@@ -285,6 +290,7 @@ fn data_cause(host: &MemberInspection, next: &NextStartConfig, expected: &Expect
             format!("{configured} has no member data: the directory is missing or empty"),
             Remedy::Replace,
         ),
+        Data::OtherVolume(change) => change.cause(),
         Data::Unmounted(path) => unmounted_cause(path),
     })
 }

@@ -159,6 +159,7 @@ fn each_data_dir_problem_is_diagnosed_as_preventing_a_start_and_has_a_remedy() {
     for (data, remedy) in [
         (Data::Missing, Remedy::Replace),
         (Data::Present("other".into()), Remedy::Manual),
+        (Data::OtherVolume(Default::default()), Remedy::Manual),
         (Data::Unmounted("/var/lib/etcd".into()), Remedy::Manual),
         (Data::Elsewhere { directory: "/data".into(), recent: false }, Remedy::Manual),
         (

@@ -320,6 +320,15 @@ async fn read_status_and_data(
         return Ok((status, Err("data directory unknown".into())));
     }
     let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
+    let directories: Vec<String> = [member.data_dir.as_str()].into_iter().chain(wal).map(String::from).collect();
+    match planner.absent_volume(&host, member, directories, None).await {
+        Ok(Some(change)) if change.is_missing => {
+            return Ok((status, Ok(DataDirState::Unmounted { mount_point: change.mount_point })));
+        }
+        Ok(_) => {}
+        Err(error) => return Ok((status, Err(error))),
+    }
+
     let mut data = survivor::inspect_data_dir(&host, &member.data_dir, wal).await;
     // Only a few database pages were read. etcd's own startup error reveals damage in the other pages.
     if let Ok(DataDirState::Present(data)) = &mut data
