@@ -16,7 +16,8 @@ pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
     ("disaster-recovery#inherited-alarms", &["inherited_alarms"]),
     ("disaster-recovery#revision-bump", &["bump"]),
     ("etcd-users#clients-that-lose-access", &["patroni_login", "patroni_version"]),
-    ("reboots#checks", &["autostart", "boot", "console_host", "mount"]),
+    ("reboots#a-missing-data-disk", &["volume"]),
+    ("reboots#checks", &["autostart", "boot", "console_host", "fstab", "mount"]),
     ("patroni#reboots", &["failover", "failsafe_mode", "patroni_node", "paused", "replica", "synchronous"]),
     ("etcd-users#the-consoles-user", &["console_user"]),
     (

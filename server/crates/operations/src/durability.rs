@@ -57,6 +57,7 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         Effect::Pki(PkiWork::WriteCertificate { certificate, key, .. }) => Some(vec![certificate, key]),
         // `SshKey` runs as the login user, and syncs `authorized_keys` itself.
         Effect::SshKey(_)
+        | Effect::RecordBaseline { .. }
         | Effect::DeleteStored { .. }
         | Effect::Snapshot(
             SnapshotWork::Save { .. } | SnapshotWork::SaveFenced(_) | SnapshotWork::Fetch(_) | SnapshotWork::Release(_),

@@ -268,6 +268,11 @@ pub enum Effect {
         name: String,
         snapshot: Option<quorate_domain::SnapshotId>,
     },
+    /// Records the state that [`HostState::Unchanged`] expects after a boot.
+    RecordBaseline {
+        cluster: ClusterId,
+        member: String,
+    },
     SshKey(SshKeyWork),
     Pki(PkiWork),
     /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.

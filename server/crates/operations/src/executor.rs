@@ -208,6 +208,13 @@ impl StepExecutor {
                 self.print(location, format!("deleted {name}"));
                 Ok(())
             }
+            Effect::RecordBaseline { cluster, member } => {
+                // An election or a lost connection can interrupt the reads, which are safe to repeat.
+                let result = self.planner.record_before_boot(&self.task.operation, cluster, member).await;
+                result.map_err(OperationError::MemberDown)?;
+                self.print(location, format!("recorded the state of {member}"));
+                Ok(())
+            }
             Effect::SshKey(work) => {
                 let host = if let LaneLocation::Host { id, .. } = location { Some(id) } else { None };
                 let result = self.planner.hosts.run_ssh_key_work(&self.task.operation, host, *work).await;

@@ -14,6 +14,7 @@ use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::ReversibleActions;
+use quorate_domain::ClusterId;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
@@ -22,6 +23,8 @@ use serde::Serialize;
 
 /// After a switchover, the other replicas need some cycles of Patroni to stream again.
 const PATRONI_SETTLE_SECONDS: u32 = 60;
+/// A service can add its firewall rules shortly after etcd has started.
+const BOOT_SETTLE_SECONDS: u32 = 30;
 
 impl Survey {
     /// A plan with the locks and the checks, but no steps yet.
@@ -86,8 +89,29 @@ impl Survey {
             Some(guard(state, "the member would not start after a boot. Fix the cause, then retry"))
         };
 
-        let actions = self.members_on(host).filter_map(would_boot).chain(self.leave_actions(host)).collect();
+        let records = self
+            .recorded_members(host)
+            .map(|(cluster, member)| Action::from(Effect::RecordBaseline { cluster, member }));
+        let actions =
+            self.members_on(host).filter_map(would_boot).chain(records).chain(self.leave_actions(host)).collect();
         host.step("prepare", format!("Check {} and move leadership away", host.summary.name), actions)
+    }
+
+    fn recorded_members<'a>(&'a self, host: &'a SurveyedHost) -> impl Iterator<Item = (ClusterId, String)> {
+        self.members_on(host)
+            .filter_map(|(context, member)| Some((context.record.id.clone(), member.record.as_ref()?.name.clone())))
+    }
+
+    /// A step of its own, so that a user can accept a difference without skipping the wait for the members.
+    pub fn compare_step(&self, host: &SurveyedHost) -> Option<Step> {
+        let wait = |(cluster, member)| {
+            let condition = Condition::Host(HostState::Unchanged { cluster, member });
+            Action::from(Effect::Wait { condition, deadline_seconds: BOOT_SETTLE_SECONDS })
+        };
+
+        let actions: Vec<Action> = self.recorded_members(host).map(wait).collect();
+        let title = format!("Compare {} with its state before the boot", host.summary.name);
+        (!actions.is_empty()).then(|| Step { skippable: true, ..host.step("compare", title, actions) })
     }
 
     /// The actions whose result can change at any moment.

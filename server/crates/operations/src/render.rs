@@ -105,6 +105,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::Downgrade { to, .. } => EffectView::Etcd { call: downgrade_etcdctl_args(*to) },
         Effect::Snapshot(work) => snapshot_view(work, host),
         Effect::DeleteStored { name, .. } => EffectView::Record { description: format!("delete {name}") },
+        Effect::RecordBaseline { member, .. } => EffectView::Record {
+            description: format!("record the file systems, revision, peer links and firewall rules of {member}"),
+        },
         Effect::SshKey(work) => EffectView::Record { description: work.summary(&host) },
         Effect::Pki(work) if matches!(lane.location, LaneLocation::Host { .. }) => {
             EffectView::Run { host, command: format!("# {}", work.summary()), unless }

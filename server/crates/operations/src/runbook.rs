@@ -240,6 +240,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Snapshot(work) => snapshots::script(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),
         Effect::DeleteStored { name, .. } => deletion_notice(name),
+        Effect::RecordBaseline { .. } => ": # only the console records the state of the member".to_owned(),
         Effect::SshKey(work) => console_only_notice(*work, &login.destination),
         // Emit `:`, because a lane with only this effect must not be empty.
         Effect::UpdateCluster(_) => ": # nothing to do on the hosts; the console updates its inventory".to_owned(),

@@ -20,6 +20,8 @@ pub(super) enum OperationCommand {
     Wait(OperationSelector),
     /// Retry the failed step of a paused operation
     Retry(ActionArgs),
+    /// Skip the failed step of a paused operation, if the plan allows it
+    Skip(ActionArgs),
     /// Roll back an operation
     Rollback(ActionArgs),
     /// Start the step that awaits confirmation
@@ -74,6 +76,7 @@ impl OperationCommand {
                 return follow(client, format, &id, OperationState::Done).await.map(|_| ());
             }
             Self::Retry(args) => (args, OperationAction::Retry, OperationState::Done),
+            Self::Skip(args) => (args, OperationAction::Skip, OperationState::Done),
             Self::Rollback(args) => (args, OperationAction::Undo, OperationState::RolledBack),
             Self::Continue(args) => (args, OperationAction::Proceed, OperationState::Done),
             Self::Cancel(args) => (args, OperationAction::Cancel, OperationState::Stuck),

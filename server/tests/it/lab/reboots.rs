@@ -1,5 +1,6 @@
 //! Host locks and reboots.
 
+mod after_boot;
 mod boot_checks;
 mod clients;
 
@@ -31,7 +32,7 @@ impl LabCluster {
         Ctl { url: self.env.app.url(""), token: self.env.app.token().into() }
     }
 
-    /// A client with the guide's token.
+    /// A client with the manual's token.
     async fn patch_job(&self, name: &str) -> Ctl {
         self.operator(name, &["--locks-only"]).await
     }
@@ -146,13 +147,13 @@ async fn lock_has_one_owner_and_repeats_its_checks() {
     assert!(operations.items().all(|op| op["kind"] != "maintain_host" || op["soaked"].is_null()), "{operations}");
 }
 
-/// The first code block of this language in the guide.
+/// The first code block of this language in the manual.
 fn guide_block(language: &str) -> &'static str {
     let guide = include_str!("../../../../docs/reboots.md");
     guide.split("```").find_map(|block| block.strip_prefix(language)).expect("a code block")
 }
 
-/// The command that runs the guide's playbook in `dir`.
+/// The command that runs the manual's playbook in `dir`.
 async fn playbook(cluster: &LabCluster, dir: &Path, options: &str) -> tokio::process::Command {
     let (job, lab) = (cluster.patch_job("patch").await, &cluster.env.lab);
     for host in lab.hosts() {
@@ -245,14 +246,14 @@ async fn soak_console_power_cuts_repeat_no_reboot_and_lose_no_lock() {
     cluster.exec_on_all(COUNT_BOOTS_SCRIPT).await;
 
     let operation = cluster.env.app.start_operation("reboot_hosts", cluster.params()).await;
-    for step in 0..6 {
+    for step in [0, 1, 2, 3, 4, 7] {
         let env = &mut cluster.env;
         env.app.wait_for_step(&operation, step, TIMEOUT).await;
         env.cut_power(&[]).await;
         env.app.launch().await;
 
-        // Each second step reboots a host. Cut the power again just after its command.
-        if step % 2 == 1 {
+        // Every third step reboots a host. Cut the power again just after its command.
+        if step % 3 == 1 {
             let is_reboot = |line: &serde_json::Value| line["step"] == step && text(&line["text"]).contains("> reboot");
             env.app
                 .wait_for(&format!("/operations/{operation}"), |detail| detail["output"].items().any(is_reboot))

@@ -14,7 +14,7 @@ use quorate_domain::operations::host_maintenance::{HostLock, LockOwner, RebootRi
 use quorate_domain::operations::plan::{Check, OperationClass, Verdict};
 use quorate_domain::operations::{OperationAction, OperationState, OperationSummary};
 use quorate_domain::{Action, ClusterId, OperationId, Problem, ProblemKind, Scope};
-use quorate_operations::kinds::maintain_host::move_leadership_again;
+use quorate_operations::kinds::maintain_host::prepare_again;
 use quorate_operations::{Plan, is_host_of};
 use serde_json::json;
 use std::collections::HashMap;
@@ -129,10 +129,9 @@ impl Operations {
 
         let lock = self.settled(&call, &lock.id).await?;
         match lock.state {
-            OperationState::Stuck => Err(CoreError::conflict(format!(
-                "{} has not returned, and stays locked: {}",
-                call.host.name, lock.reason
-            ))),
+            OperationState::Stuck => {
+                Err(CoreError::conflict(format!("{} is not ready, and stays locked: {}", call.host.name, lock.reason)))
+            }
             OperationState::Waiting => Err(repeat("The maintenance has not ended yet")),
             _ => Ok(call.result(Some(lock.id), &[])),
         }
@@ -188,9 +187,9 @@ impl Operations {
         let Some(lock) = operations.pop() else { return self.take_lock(call, &plan).await };
 
         self.audit.record(call.audit("host.begin_maintenance").detail(&format!("{}, checked again", lock.id))).await?;
-        Ok(match move_leadership_again(self.engine()?.planner(), lock.id.clone(), &plan).await {
+        Ok(match prepare_again(self.engine()?.planner(), lock.id.clone(), &plan).await {
             Ok(()) => Attempt::Ready(call.result(Some(lock.id), &plan.checks)),
-            Err(error) => Attempt::Blocked(format!("Cannot move leadership away: {error}"), REPLAN_DELAY),
+            Err(error) => Attempt::Blocked(format!("Cannot prepare the host: {error}"), REPLAN_DELAY),
         })
     }
 

@@ -1,6 +1,7 @@
 //! Checks that a member would start after a boot. A boot needs all that a restart needs, and also loses whatever was
 //! only set up by hand.
 
+mod comparison;
 mod firewall;
 
 use super::trial::Reuse;

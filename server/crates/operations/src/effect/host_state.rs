@@ -26,6 +26,8 @@ pub enum HostState {
     },
     /// The member follows the leader and has caught up, or has been removed.
     Rejoined { id: ClusterId, cluster: ClusterTarget, member: MemberRef },
+    /// The member matches its record from before the boot, or the host has not booted.
+    Unchanged { cluster: ClusterId, member: String },
     /// Another node than this one holds the leader key of the Patroni scope with this key prefix.
     PatroniReplica { cluster: ClusterTarget, prefix: String, node: String },
     /// Neither a pause nor strict synchronous mode keeps these Patroni nodes from going down.
@@ -41,7 +43,7 @@ impl HostState {
 
     pub(crate) fn cluster(&self) -> Option<&ClusterTarget> {
         match self {
-            Self::Up { .. } | Self::WouldBoot { .. } => None,
+            Self::Up { .. } | Self::WouldBoot { .. } | Self::Unchanged { .. } => None,
             Self::Rejoined { cluster, .. }
             | Self::PatroniReplica { cluster, .. }
             | Self::PatroniTolerates { cluster, .. }
@@ -55,6 +57,9 @@ impl HostState {
             Self::Up { .. } => "the host has rebooted".into(),
             Self::WouldBoot { member, .. } => format!("{member} would start after a boot"),
             Self::Rejoined { cluster, member, .. } => format!("{} has caught up with {}", member.name, cluster.name),
+            Self::Unchanged { member, .. } => {
+                format!("no boot has changed the disk, data, peer links or firewall of {member}")
+            }
             Self::PatroniReplica { node, .. } => format!("another Patroni node than {node} is the primary"),
             Self::PatroniTolerates { nodes, .. } => format!("Patroni tolerates a reboot of {}", nodes.join(", ")),
             Self::PatroniWorks { node, .. } => format!("the Patroni node {node} streams or is the primary"),

@@ -44,6 +44,7 @@ impl StepExecutor {
                 }
                 result
             }
+            HostState::Unchanged { cluster, member } => self.planner.check_unchanged(cluster, member).await?,
             HostState::PatroniReplica { cluster, prefix, node } => {
                 self.patroni_scope(cluster, prefix).await.and_then(|(scope, _)| check_replica(&scope, node))
             }

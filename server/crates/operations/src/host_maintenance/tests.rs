@@ -53,7 +53,13 @@ pub(crate) fn sample_lock_plan() -> Plan {
 }
 
 fn order(plan: &Plan) -> String {
-    Vec::from_iter(plan.steps.iter().map(|step| step.key.as_str()).filter(|key| !key.starts_with("prepare"))).join(" ")
+    Vec::from_iter(
+        plan.steps
+            .iter()
+            .map(|step| step.key.as_str())
+            .filter(|key| !key.starts_with("prepare") && !key.starts_with("compare")),
+    )
+    .join(" ")
 }
 
 #[test]
@@ -100,4 +106,15 @@ fn host_without_a_member_reboots_only_if_it_has_a_patroni_node() {
 
     assert!(!reboot_plan(&survey).can_start());
     assert!(reboot_plan(&with_primary_on_lab2(survey)).can_start());
+}
+
+#[test]
+fn each_host_is_compared_before_the_next_and_only_that_step_can_be_skipped() {
+    for (plan, host) in [(sample_reboot_plan(), "lab3"), (sample_lock_plan(), "lab1")] {
+        assert!(
+            plan.steps[0].lanes[0].actions.iter().any(|action| matches!(action.effect, Effect::RecordBaseline { .. }))
+        );
+        assert_eq!(plan.steps[2].key, format!("compare_{host}"));
+        assert!(plan.steps[..3].iter().map(|step| step.skippable).eq([false, false, true]));
+    }
 }

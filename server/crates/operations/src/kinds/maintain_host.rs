@@ -34,13 +34,15 @@ pub(crate) fn build_plan(survey: &Survey, params: &MaintainHostParams) -> Result
     let end = host.step("return", format!("Wait for {name} to return and catch up"), actions);
 
     plan.steps = vec![survey.prepare_step(host), end.with_confirmation(confirmation)];
+    plan.steps.extend(survey.compare_step(host));
     Ok(plan)
 }
 
-/// Runs only the leadership transfers of `plan`. A member can be elected again while its host is locked.
-pub async fn move_leadership_again(planner: &Planner, lock: OperationId, plan: &Plan) -> Result<(), OperationError> {
-    let transfers = plan.effects().filter(|effect| matches!(effect, Effect::Member { .. }));
-    let actions: Vec<Action> = transfers.cloned().map(Action::from).collect();
+/// Runs only the records and leadership transfers of `plan`. Under a lock, a member can change or be elected again.
+pub async fn prepare_again(planner: &Planner, lock: OperationId, plan: &Plan) -> Result<(), OperationError> {
+    let repeated =
+        plan.effects().filter(|effect| matches!(effect, Effect::RecordBaseline { .. } | Effect::Member { .. }));
+    let actions: Vec<Action> = repeated.cloned().map(Action::from).collect();
 
     let task = StepContext {
         operation: lock,

@@ -51,6 +51,7 @@ pub(crate) fn build_plan(survey: &Survey, params: &RebootHostsParams) -> Result<
         }
         plan.checks.extend(primaries.into_iter().map(|check| Check { verdict: Verdict::Warn, ..check }));
         plan.steps.extend([survey.prepare_step(host), reboot_step(survey, host)]);
+        plan.steps.extend(survey.compare_step(host));
     }
 
     let (down, learners) = (context.down_member_names(), context.learner_names());

@@ -93,6 +93,9 @@ pub fn host_condition(login: &Login, state: &HostState) -> String {
         HostState::Up { after_boot } => super::remote_command_from_args(login, &HostState::up_command(after_boot)),
         HostState::WouldBoot { is_enabled, .. } => super::remote_command(login, is_enabled),
         HostState::Rejoined { cluster, member, .. } => healthy_condition(login, cluster, |m| m.name == member.name),
+        HostState::Unchanged { .. } => {
+            format!("echo {} >&2", quote(&format!("Check by hand that {}", state.summary())))
+        }
         HostState::PatroniReplica { cluster, prefix, node } => {
             format!("{} | grep -vxF -e {} >/dev/null", value(cluster, format!("{prefix}leader")), quote(node))
         }

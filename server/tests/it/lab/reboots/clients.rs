@@ -92,7 +92,7 @@ async fn assert_reboots_wait_for_a_switchover(cluster: &LabCluster) {
     let app = &cluster.env.app;
     let operation =
         app.start_operation("reboot_hosts", json!({"cluster": cluster.id, "hosts": cluster.env.host_ids})).await;
-    app.wait_for_step(&operation, 6, 3 * TIMEOUT).await;
+    app.wait_for_step(&operation, 9, 3 * TIMEOUT).await;
     app.wait_for(&format!("/operations/{operation}"), |detail| {
         detail["output"].to_string().contains("waiting: pg3 is the primary")
     })

@@ -1,0 +1,97 @@
+//! Records a member before its host goes down, and compares it with that record after the boot.
+
+use super::firewall::FirewallReport;
+use crate::context::Planner;
+use crate::diagnosis::{Symptoms, volumes};
+use crate::effect::ClusterTarget;
+use crate::error::{CallError, OperationError};
+use quorate_domain::clusters::baseline::{Baseline, BootDifference, Moment};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::{ClusterId, OperationId};
+use quorate_remote::Host;
+
+#[quorate_macros::boxed_futures]
+impl Planner {
+    /// Runs [`crate::effect::Effect::RecordBaseline`].
+    pub(crate) async fn record_before_boot(
+        &self,
+        operation: &OperationId,
+        cluster: &ClusterId,
+        name: &str,
+    ) -> Result<(), CallError> {
+        let record = self.clusters.cluster(cluster).await?.ok_or("the cluster was removed")?;
+        let mut alone = record.clone();
+        alone.members.retain(|member| member.name == name);
+        let inspected =
+            self.inspect_members(&alone, &Symptoms::default()).await.pop().ok_or("the member was removed")?;
+        self.record_healthy(&record, &inspected).await?;
+
+        let (member, config) = (&inspected.record, inspected.host.as_ref().and_then(|host| host.config.as_ref()));
+        let host = self.connect(member.host.as_ref().ok_or("its host is not registered")?, name).await?;
+        let mut state = volumes::read(&host, volumes::directories(member, config)).await?;
+        state.operation = Some(operation.clone());
+        self.add_live_state(&mut state, &host, &record, member).await?;
+
+        let known = self.clusters.baseline(member, Moment::BeforeBoot).await?.unwrap_or_default();
+        Ok(self.clusters.set_baseline(member, Moment::BeforeBoot, &known.renewed(state)).await?)
+    }
+
+    /// Evaluates [`crate::effect::HostState::Unchanged`]. The outer error ends the wait.
+    pub(crate) async fn check_unchanged(
+        &self,
+        cluster: &ClusterId,
+        name: &str,
+    ) -> Result<Result<(), CallError>, OperationError> {
+        let BootDifference { message, is_final } = match self.boot_difference(cluster, name).await {
+            Ok(Some(difference)) => difference,
+            other => return Ok(other.map(drop)),
+        };
+
+        let message =
+            format!("{name} after the boot: {message}. Then retry, or skip this step if the change is intended");
+        if is_final { Err(OperationError::Verify(message)) } else { Ok(Err(message.into())) }
+    }
+
+    async fn boot_difference(&self, cluster: &ClusterId, name: &str) -> Result<Option<BootDifference>, CallError> {
+        let record = self.clusters.cluster(cluster).await?.ok_or("the cluster was removed")?;
+        let Some(member) = record.members.iter().find(|member| member.name == name) else { return Ok(None) };
+        let before = self.clusters.baseline(member, Moment::BeforeBoot).await?;
+        let before =
+            before.ok_or("the member has no record from before the boot. Check its host, then skip this step")?;
+
+        let host = self.connect(member.host.as_ref().ok_or("its host is not registered")?, name).await?;
+        let directories: Vec<String> = before.volumes.iter().map(|volume| volume.directory.clone()).collect();
+        let mut state = volumes::read(&host, directories).await?;
+        // Without a boot, every change is the work of the lock's owner.
+        if state.boot_id == before.boot_id {
+            return Ok(None);
+        }
+
+        let is_leader = self.add_live_state(&mut state, &host, &record, member).await?;
+        Ok(before.boot_difference(&state, is_leader))
+    }
+
+    /// Adds the firewall and, if the member responds, its revision and its links. Returns whether it is the leader.
+    async fn add_live_state(
+        &self,
+        state: &mut Baseline,
+        host: &Host,
+        record: &ClusterRecord,
+        member: &ClusterMemberRecord,
+    ) -> Result<bool, CallError> {
+        state.client_access = FirewallReport::read(host, member).await?.client_access();
+
+        let observation = self.observe(&ClusterTarget::from(record)).await?;
+        let status_of = |name: &str| {
+            let (id, _) = observation.targets.iter().find(|(_, target)| target.name == name)?;
+            observation.statuses.get(id)
+        };
+        let Some(reply) = status_of(&member.name) else { return Ok(false) };
+        let peers: Vec<&ClusterMemberRecord> =
+            record.members.iter().filter(|peer| peer.name != member.name && status_of(&peer.name).is_some()).collect();
+
+        state.revision = Some(reply.status.revision.0);
+        state.link_faults = self.link_faults(member, &peers).await;
+        Ok(reply.status.leader == Some(reply.member_id))
+    }
+}
