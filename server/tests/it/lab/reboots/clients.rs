@@ -5,6 +5,7 @@ use crate::lab::{LabEnv, TIMEOUT};
 use crate::support::assert_contains_all;
 use futures::future::join_all;
 use quorate_testkit::app::text;
+use quorate_testkit::etcd::ETCD_3_5;
 use quorate_testkit::until::until;
 use serde_json::json;
 
@@ -31,7 +32,8 @@ async fn install_patroni(cluster: &LabCluster, index: usize, archive: &[u8]) {
 /// Installs all nodes, and starts the primary and one replica.
 async fn cluster_with_patroni() -> LabCluster {
     let env = LabEnv::new(4).await;
-    let params = env.install_params_with(&json!({"scheme": "https"}));
+    // A stopping etcd 3.5.16 can fail a lease renewal with an error that Patroni does not retry.
+    let params = env.install_params_with(&json!({"scheme": "https", "version": ETCD_3_5}));
     let cluster = LabCluster::install(env, 3, params).await;
 
     let mut tar = std::process::Command::new("tar");
