@@ -166,6 +166,11 @@ fn withhold_start_beside_a_clone(findings: &mut [Finding]) {
     }
 }
 
+/// A member that is merely silent can still be the leader, which a new member copies.
+fn may_serve_wrong_data(member: &MemberView) -> bool {
+    member.verdict.data_differs && !matches!(member.verdict.state, VerdictState::Broken | VerdictState::Lost)
+}
+
 fn withhold_unsafe_replacements(findings: &mut [Finding], observed: &ClusterObservation<'_>) {
     let is_replaced = |member: &MemberView| {
         findings.iter().any(|finding| finding.offers(Kind::ReplaceMember) && finding.subject == member.name)
@@ -173,7 +178,7 @@ fn withhold_unsafe_replacements(findings: &mut [Finding], observed: &ClusterObse
     let view = observed.view;
     let reason = if !view.members.iter().any(is_replaced) {
         return;
-    } else if observed.may_copy_wrong_data() {
+    } else if observed.may_copy_wrong_data() || view.members.iter().any(may_serve_wrong_data) {
         "A replacement could copy wrong data, so repair the difference between the other members first."
     } else if !view.tolerance.has_quorum() {
         "A replacement is possible once the console can reach a quorum."

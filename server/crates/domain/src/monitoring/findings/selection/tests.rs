@@ -1,31 +1,103 @@
-//! Tests each reason to withhold a fix, beside the closest case that keeps the fix.
+//! Tests each reason to hide a finding or withhold a fix, beside the closest case that keeps it.
+
+mod intent;
 
 use super::*;
+use crate::Timestamp;
 use crate::clusters::ClusterView;
+use crate::clusters::consistency::{ConsistencyReport, MemberHash};
 use crate::fixtures::{self, cluster_with_voters};
-use crate::monitoring::findings::Severity;
+use crate::json_u64::JsonU64;
+use crate::monitoring::diagnosis::{Diagnosis, MemberDiagnosis};
+use crate::monitoring::findings::{Comparison, Investigation, Severity, Thresholds};
+use crate::monitoring::history::RecentMetrics;
 use crate::operations::OperationSummary;
 
+struct Cluster {
+    view: ClusterView,
+    operation: Option<OperationSummary>,
+    diagnosis: Option<Diagnosis>,
+    comparison: Option<Comparison>,
+    thresholds: Thresholds,
+    samples: (RecentMetrics, Investigation),
+}
+
+impl Cluster {
+    fn new(voters: u8, responding: u8) -> Self {
+        Self {
+            view: cluster_with_voters(voters, responding),
+            operation: None,
+            diagnosis: None,
+            comparison: None,
+            thresholds: Thresholds::default(),
+            samples: Default::default(),
+        }
+    }
+
+    fn during(self, kind: &str, state: OperationState) -> Self {
+        Self { operation: Some(OperationSummary { kind: kind.into(), state, ..fixtures::operation() }), ..self }
+    }
+
+    /// anna has locked the host of the last member.
+    fn locked(self, state: OperationState) -> Self {
+        let mut cluster = self.during("maintain_host", state);
+        cluster.operation.as_mut().unwrap().maintained_host = cluster.view.members.last().unwrap().host.clone();
+        cluster
+    }
+
+    fn inspected(mut self, member: &str, host: MemberDiagnosis) -> Self {
+        self.diagnosis.get_or_insert_default().members.push(MemberDiagnosis { member: member.into(), ..host });
+        self
+    }
+
+    /// The last member has been down for this long.
+    fn after(mut self, millis: i64) -> Self {
+        self.view.members.last_mut().unwrap().verdict.down_since = Some(Timestamp(0));
+        self.view.taken_at = Timestamp(millis);
+        self
+    }
+
+    fn evaluate(&self, candidates: Vec<Finding>) -> Evaluation {
+        let observed = ClusterObservation {
+            view: &self.view,
+            recent: &self.samples.0,
+            backups: None,
+            inspection: None,
+            diagnosis: self.diagnosis.as_ref(),
+            investigation: &self.samples.1,
+            comparison: self.comparison.as_ref(),
+            fenced_snapshots: &[],
+            operation: self.operation.as_ref(),
+            tasks: &[],
+            thresholds: &self.thresholds,
+            now: self.view.taken_at,
+        };
+        select(candidates, &observed)
+    }
+
+    fn select(&self, candidate: Finding) -> Finding {
+        self.evaluate(vec![candidate]).findings.remove(0)
+    }
+
+    fn shows(&self, code: Code, subject: &str) -> bool {
+        !self.evaluate(vec![finding(code, subject, "")]).findings.is_empty()
+    }
+
+    fn evaluates(&self, code: Code, present: &[Code]) -> bool {
+        !self.evaluate(present.iter().map(|code| finding(*code, "", "")).collect()).unevaluated_codes.contains(&code)
+    }
+}
+
+fn finding(code: Code, subject: &str, evidence: &str) -> Finding {
+    Finding::new(code, Severity::Critical, evidence).with_subject(subject)
+}
+
 fn offer(code: Code, subject: &str, fix: Kind) -> Finding {
-    Finding::new(code, Severity::Critical, "").with_subject(subject).with_fix_needing_input(fix)
+    finding(code, subject, "").with_fix_needing_input(fix)
 }
 
 fn selected(candidates: Vec<Finding>, view: &ClusterView, operation: Option<&OperationSummary>) -> Vec<Finding> {
-    let observed = ClusterObservation {
-        view,
-        recent: &Default::default(),
-        backups: None,
-        inspection: None,
-        diagnosis: None,
-        investigation: &Default::default(),
-        comparison: None,
-        fenced_snapshots: &[],
-        operation,
-        tasks: &[],
-        thresholds: &Default::default(),
-        now: view.taken_at,
-    };
-    select(candidates, &observed).findings
+    Cluster { view: view.clone(), operation: operation.cloned(), ..Cluster::new(1, 1) }.evaluate(candidates).findings
 }
 
 #[track_caller]
@@ -99,4 +171,137 @@ fn only_a_kind_that_stops_the_whole_cluster_excuses_the_loss_of_quorum() {
             "uninstall_cluster"
         ]
     );
+}
+
+#[test]
+fn replacement_is_withheld_while_a_member_with_other_data_may_be_running() {
+    let replacement = || offer(Code::MemberDown, "m3", Kind::ReplaceMember);
+    let hashes = vec![MemberHash::sample(1, 1), MemberHash::sample(2, 2), MemberHash::sample(3, 1)];
+    let comparison = Some(Ok(ConsistencyReport::compare(JsonU64(1), hashes)));
+    assert_withheld(&Cluster { comparison, ..Cluster::new(3, 2) }.select(replacement()), "could copy wrong data");
+
+    for (state, is_offered) in
+        [(VerdictState::Unknown, false), (VerdictState::Broken, true), (VerdictState::Lost, true)]
+    {
+        let mut cluster = Cluster::new(3, 2);
+        let verdict = &mut cluster.view.members[2].verdict;
+        (verdict.state, verdict.data_differs) = (state, true);
+        assert_eq!(cluster.select(replacement()).fix.is_some(), is_offered, "{state:?}");
+    }
+}
+
+#[test]
+fn only_a_running_operation_on_members_hides_planned_findings() {
+    let during = |kind, state| Cluster::new(3, 2).during(kind, state);
+    let restart = during("rolling_restart", OperationState::Running);
+
+    assert!(!restart.shows(Code::MemberDown, "m3") && !restart.evaluates(Code::MemberDown, &[]));
+    assert!(restart.shows(Code::NoSpace, ""));
+    assert!(during("rolling_restart", OperationState::Stuck).shows(Code::MemberDown, "m3"));
+    assert!(during("import_keys", OperationState::Running).shows(Code::MemberDown, "m3"));
+}
+
+#[test]
+fn operation_excuses_a_voter_for_the_time_of_a_reboot_unless_it_plans_an_outage() {
+    let after = |kind, millis| Cluster::new(3, 2).during(kind, OperationState::Running).after(millis);
+
+    assert!(!after("rolling_restart", 599_999).shows(Code::MemberDown, "m3"));
+    assert!(after("rolling_restart", 600_000).shows(Code::MemberDown, "m3"));
+    assert!(!after("rolling_restart", 600_000).shows(Code::UnsafeRestart, "m1"));
+    assert!(!after("restore_in_place", 600_000).shows(Code::MemberDown, "m3"));
+}
+
+#[test]
+fn lock_hides_only_the_planned_findings_of_its_member() {
+    let cluster = Cluster::new(3, 2).locked(OperationState::Waiting);
+
+    assert!(!cluster.shows(Code::MemberDown, "m3"));
+    assert!(cluster.shows(Code::MemberDown, "m2") && cluster.shows(Code::ClonedMember, "m3"));
+}
+
+#[test]
+fn outage_of_two_voters_is_planned_during_a_restart_or_if_only_the_locked_member_is_silent() {
+    let shows_outage = |cluster: Cluster| cluster.shows(Code::NoQuorum, "");
+
+    assert!(!shows_outage(Cluster::new(2, 1).during("rolling_restart", OperationState::Running)));
+    assert!(!shows_outage(Cluster::new(2, 1).locked(OperationState::Waiting)));
+    assert!(shows_outage(Cluster::new(2, 0).locked(OperationState::Waiting)));
+    assert!(shows_outage(Cluster::new(2, 2).during("maintain_host", OperationState::Waiting)));
+}
+
+#[test]
+fn rule_is_not_evaluated_without_its_input() {
+    let mut cluster = Cluster::new(3, 3);
+    assert!(cluster.evaluates(Code::NoSpace, &[Code::MemberDown]));
+    for code in [Code::SplitBrain, Code::UnsafeRestart, Code::ClonedMember, Code::DataDivergence] {
+        assert!(!cluster.evaluates(code, &[]), "{code:?}");
+    }
+
+    cluster.view.members.iter_mut().for_each(|member| member.last_seen = None);
+    assert!(!cluster.evaluates(Code::NoSpace, &[]), "no poll has finished");
+}
+
+#[test]
+fn outage_suspends_other_rules_unless_they_always_alert_or_a_leader_shows_a_new_fault() {
+    let (leaderless, led) = (Cluster::new(3, 1), Cluster::new(3, 2));
+
+    assert!(leaderless.evaluates(Code::NoQuorum, &[Code::NoQuorum]));
+    assert!(leaderless.evaluates(Code::Unfenced, &[Code::NoQuorum]));
+    assert!(!leaderless.evaluates(Code::MemberDown, &[Code::NoQuorum, Code::MemberDown]));
+    assert!(led.evaluates(Code::MemberDown, &[Code::Unreachable, Code::MemberDown]));
+    assert!(!led.evaluates(Code::MemberDown, &[Code::Unreachable]));
+    assert!(!led.evaluates(Code::MemberUnreachable, &[Code::Unreachable, Code::MemberUnreachable]), "it is hidden");
+
+    assert!(!leaderless.evaluates(Code::OperationPaused, &[Code::NoQuorum]));
+    let restore = leaderless.during("restore_in_place", OperationState::Waiting);
+    assert!(restore.evaluates(Code::OperationPaused, &[Code::NoQuorum]));
+}
+
+#[test]
+fn finding_is_merged_into_the_one_that_it_explains_or_repeats() {
+    for (first, second, expected) in [
+        ((Code::SlowFsync, "m1"), (Code::SlowFsync, "m1"), vec!["A. B."]),
+        ((Code::SlowFsync, "m1"), (Code::SlowFsync, "m2"), vec!["A.", "B."]),
+        ((Code::SlowPeers, "m1"), (Code::SlowPeers, "m1"), vec!["B."]),
+        ((Code::NoQuorum, ""), (Code::StalledHost, "m1"), vec!["A. B."]),
+        ((Code::NoSpace, ""), (Code::StalledHost, "m1"), vec!["A.", "B."]),
+        ((Code::MemberUnreachable, "m1"), (Code::StalledHost, "m1"), vec!["B."]),
+        ((Code::MemberUnreachable, "m1"), (Code::StalledHost, "m2"), vec!["A.", "B."]),
+    ] {
+        let candidates = vec![finding(first.0, first.1, "A."), finding(second.0, second.1, "B.")];
+        let findings = Cluster::new(3, 3).evaluate(candidates).findings;
+
+        let evidence: Vec<&str> = findings.iter().map(|finding| finding.evidence.as_str()).collect();
+        assert_eq!(evidence, expected, "{first:?} and {second:?}");
+    }
+}
+
+#[test]
+fn sample_explains_a_down_member_unless_its_cause_is_known_or_its_host_is_gone() {
+    let down = |cause| Finding { cause, ..finding(Code::MemberDown, "m3", "Down.") };
+    let explained = |cluster: &Cluster, down| {
+        let merged = cluster.evaluate(vec![down, finding(Code::StalledHost, "m3", "Stalled.")]).findings.remove(0);
+        assert_eq!(merged.code, Code::MemberDown);
+        merged.evidence
+    };
+
+    let mut cluster = Cluster::new(3, 2);
+    assert_eq!(explained(&cluster, down(None)), "Stalled.");
+    assert_eq!(explained(&cluster, down(None).with_fix_needing_input(Kind::StartMembers)), "Down. Stalled.");
+    assert_eq!(explained(&cluster, down(Some(CauseKind::Disk))), "Down.");
+
+    cluster.view.members[2].verdict.state = VerdictState::Lost;
+    assert_eq!(explained(&cluster, down(None)), "Down.");
+    assert_eq!(explained(&cluster, down(Some(CauseKind::Unknown))), "Stalled.");
+
+    let silent = MemberDiagnosis { host_unreachable: true, ..Default::default() };
+    assert_eq!(explained(&Cluster::new(3, 2).inspected("m3", silent), down(None)), "Down.");
+}
+
+#[test]
+fn member_is_between_two_crashes_for_twenty_seconds() {
+    for (millis, expected) in [(19_999, Code::MemberFlapping), (20_000, Code::MemberDown)] {
+        let candidates = vec![finding(Code::MemberDown, "m3", ""), finding(Code::MemberFlapping, "m3", "")];
+        assert_eq!(Cluster::new(3, 2).after(millis).evaluate(candidates).findings[0].code, expected);
+    }
 }
