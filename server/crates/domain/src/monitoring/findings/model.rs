@@ -1,175 +1,123 @@
 //! Drives the verdicts, rules and alerts with a model that knows the truth, and checks that no advice does harm.
+//!
+//! Every run generates the same histories. For a longer search, raise `PROPTEST_CASES` from its default of 256.
+
+mod invariants;
+mod truth;
 
 use super::{FindingCode as Code, *};
 use crate::backups::snapshots::BackupHealth;
-use crate::clusters::quorum::Tolerance;
-use crate::clusters::verdict::{Assessment, PeerEvidence};
+use crate::clusters::fleet::Maintenance;
+use crate::clusters::verdict::Assessment;
 use crate::clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
-use crate::monitoring::diagnosis::{Cause, Diagnosis, MemberDiagnosis};
+use crate::monitoring::diagnosis::Diagnosis;
 use crate::operations::{OperationState, OperationSummary};
-use crate::{HostId, MemberId, fixtures};
+use crate::{MemberId, UserId, fixtures};
+use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
+use std::cell::RefCell;
+use truth::{Data, State, Truth};
 
 const REBOOT_SECONDS: i64 = 600;
+/// Shorter than the default, so that a phase can outlast it.
+const STOP_MINUTES: u32 = 10;
 /// The seconds of a phase at which the console looks. They lie on both sides of each delay.
-const TICKS: [i64; 10] = [0, 4, 16, 30, 60, 90, 590, 620, 660, 800];
+const TICKS: [i64; 9] = [0, 4, 16, 30, 60, 90, 590, 620, 660];
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum State {
-    Working,
-    /// Rebooting or dead, depending on how long it lasts.
-    Off,
-    CutFromPeers,
-    CutFromConsole,
-    /// Reaches only the other members in this state.
-    OtherSite,
-}
+type Situation = (&'static str, fn(&Finding) -> bool);
 
-#[derive(Clone, Debug)]
+/// Each must occur in some history, or an invariant would hold without being tested.
+const SITUATIONS: &[Situation] = &[
+    ("start after a stop", |f| f.offers(OperationKind::StartMembers) && f.cause == Some(CauseKind::Stopped)),
+    ("start after a failure", |f| f.offers(OperationKind::StartMembers) && f.evidence.contains("last failed")),
+    ("start beside a lock", |f| f.offers(OperationKind::StartMembers) && f.evidence.contains("has locked")),
+    ("replacement of a lost member", |f| f.offers(OperationKind::ReplaceMember) && f.cause.is_none()),
+    ("replacement long after a stop", |f| f.offers(OperationKind::ReplaceMember) && f.evidence.contains("Somebody")),
+    ("removal of a learner", |f| f.offers(OperationKind::RemoveMember)),
+    ("recovery", |f| f.offers(OperationKind::RescueCluster)),
+    ("repair of diverged data", |f| f.offers(OperationKind::RepairCorruption) && f.fix_params.is_some()),
+    ("member without its volume", |f| f.code == Code::MemberDown && f.cause == Some(CauseKind::Disk)),
+    ("outage without a volume", |f| f.code == Code::NoQuorum && f.cause == Some(CauseKind::Disk)),
+    ("fix withheld after a stop", |f| f.evidence.contains("after the stop of")),
+    ("fix withheld during a copy", |f| f.evidence.contains("uses the data of")),
+    ("fix withheld under a lock", |f| f.evidence.contains("is in maintenance")),
+    ("fix withheld in a window", |f| f.evidence.contains("maintenance window")),
+    ("fix withheld for diverged data", |f| f.evidence.contains("could copy wrong data")),
+];
+
+#[derive(Clone, Debug, Default)]
 struct Phase {
     /// `None` keeps the member's state.
-    changes: [Option<State>; 5],
+    changes: [Option<State>; 6],
     activity: Option<(Code, usize)>,
     operation: Option<(&'static str, OperationState)>,
+    /// The member whose host is locked.
+    lock: Option<usize>,
+    has_window: bool,
+    diverged: Option<usize>,
     ticks: usize,
 }
 
-fn phase() -> impl Strategy<Value = Phase> {
+fn state() -> impl Strategy<Value = State> {
+    use Data::*;
     use State::*;
-    use proptest::option::weighted;
-    let state = select(&[Working, Working, Working, Off, Off, CutFromPeers, CutFromConsole, CutFromConsole, OtherSite]);
+    prop_oneof![
+        3 => Just(Working),
+        4 => select(&[Off, Off, Off, CutFromPeers, CutFromConsole, CutFromConsole, OtherSite]),
+        2 => select(&[Intact, Intact, Intact, Gone, Gone, BeingCopied]).prop_map(Stopped),
+        2 => select(&[Intact, Gone, OnMissingVolume]).prop_map(Failed),
+    ]
+}
+
+fn phase() -> impl Strategy<Value = Phase> {
     let activity = (select(&[Code::ConnectionLeak, Code::StalledHost, Code::MemberFlapping]), 0..3usize);
     let operation = (
         select(&["rolling_restart", "add_member", "import_keys"]),
         select(&[OperationState::Running, OperationState::Stuck]),
     );
     (
-        proptest::array::uniform5(weighted(0.45, state)),
+        proptest::array::uniform6(weighted(0.4, state())),
         weighted(0.4, activity),
         weighted(0.2, operation),
-        1..TICKS.len(),
+        weighted(0.2, 0..3usize),
+        proptest::bool::weighted(0.1),
+        weighted(0.15, 0..3usize),
+        // Most advice needs a fault that outlasts every delay.
+        prop_oneof![3 => 1..TICKS.len(), 1 => Just(TICKS.len())],
     )
-        .prop_map(|(changes, activity, operation, ticks)| Phase { changes, activity, operation, ticks })
+        .prop_map(|(changes, activity, operation, lock, has_window, diverged, ticks)| {
+            // A lock is the cluster's only operation.
+            let operation = operation.filter(|_| lock.is_none());
+            Phase { changes, activity, operation, lock, has_window, diverged, ticks }
+        })
 }
 
-/// The real state of a cluster.
-struct Truth {
-    states: Vec<State>,
-    leader: Option<usize>,
-    /// The last time at which each member was part of a quorum.
-    worked_at: Vec<i64>,
-    now: i64,
-}
-
-impl Truth {
-    fn members(&self) -> std::ops::Range<usize> {
-        0..self.states.len()
+impl Phase {
+    fn operation_summary(&self, started_at: Timestamp) -> Option<OperationSummary> {
+        let (kind, state) = self.operation.or(self.lock.map(|_| ("maintain_host", OperationState::Waiting)))?;
+        let maintained_host = self.lock.map(truth::host);
+        Some(OperationSummary { kind: kind.into(), state, started_at, maintained_host, ..fixtures::operation() })
     }
 
-    fn linked(&self, a: usize, b: usize) -> bool {
-        let site = |member: usize| match self.states[member] {
-            State::Working | State::CutFromConsole => Some(0),
-            State::OtherSite => Some(1),
-            State::Off | State::CutFromPeers => None,
-        };
-        site(a).is_some() && site(a) == site(b)
+    fn window(&self) -> Option<Maintenance> {
+        self.has_window.then(|| Maintenance {
+            from: Timestamp(0),
+            until: Timestamp(i64::MAX),
+            reason: "new disks".into(),
+            actor: "anna".into(),
+            user: UserId::from_random([1; 10]),
+        })
     }
 
-    fn works(&self, member: usize) -> bool {
-        self.leader.is_some_and(|leader| self.linked(leader, member))
-    }
-
-    fn is_reachable(&self, member: usize) -> bool {
-        matches!(self.states[member], State::Working | State::CutFromPeers)
-    }
-
-    fn advance_to(&mut self, now: i64) {
-        let can_lead = |member: &usize| {
-            2 * self.members().filter(|other| self.linked(*member, *other)).count() > self.states.len()
-        };
-        (self.leader, self.now) = (self.leader.filter(can_lead).or(self.members().find(can_lead)), now);
-        self.worked_at =
-            self.members().map(|member| if self.works(member) { now } else { self.worked_at[member] }).collect();
-    }
-
-    fn poll(&self, view: &mut ClusterView) {
-        let leader = self.leader.map(|leader| MemberId(leader as u64));
-        view.taken_at = Timestamp(self.now * 1000);
-        for (index, member) in view.members.iter_mut().enumerate() {
-            if self.is_reachable(index) {
-                member.reachability = Reachability::Answering;
-                member.status.as_mut().unwrap().leader = leader.filter(|_| self.works(index));
-            } else if member.reachability == Reachability::Answering {
-                member.reachability = Reachability::Unreachable { since: view.taken_at, reason: "timed out".into() };
-            }
+    fn investigation(&self) -> Investigation {
+        let mut investigation = Investigation::default();
+        for (code, member) in [self.activity; 3].into_iter().flatten() {
+            let finding = Finding::new(code, Severity::Warning, "sampled").with_subject(member.to_string());
+            investigation.suspects.observe(vec![finding], &[]);
         }
-
-        let healthy = self.members().filter(|member| self.is_reachable(*member) && self.works(*member)).count();
-        (view.leader, view.tolerance) = (leader.filter(|_| healthy > 0), Tolerance::new(self.states.len(), healthy));
-    }
-
-    fn peer_metrics(&self) -> Vec<PeerEvidence> {
-        let (reachable, silent): (Vec<usize>, Vec<usize>) =
-            self.members().partition(|member| self.is_reachable(*member));
-        let evidence = |witness: usize, peer: usize| PeerEvidence {
-            witness: MemberId(witness as u64),
-            peer: MemberId(peer as u64),
-            received: self.linked(witness, peer)
-                && self.leader.is_none_or(|leader| leader == witness || leader == peer),
-            connected: self.linked(witness, peer) || self.now - self.worked_at[peer] < 300,
-        };
-        reachable.iter().flat_map(|witness| silent.iter().map(|peer| evidence(*witness, *peer))).collect()
-    }
-
-    fn inspect(&self, index: usize) -> MemberDiagnosis {
-        let is_cut = self.states[index] == State::CutFromPeers;
-        MemberDiagnosis {
-            member: index.to_string(),
-            host: Some(HostId::from_random([index as u8; 10])),
-            problem: if self.is_reachable(index) { String::new() } else { "timed out".into() },
-            host_unreachable: !self.is_reachable(index),
-            running: self.is_reachable(index),
-            causes: Vec::from_iter(
-                is_cut.then(|| Cause::manual(CauseKind::PeerNetwork, "no route", "Correct the routes")),
-            ),
-            ..MemberDiagnosis::default()
-        }
-    }
-
-    fn assert_harmless(&self, finding: &Finding) {
-        match finding.fix.as_deref() {
-            Some("replace_member" | "remove_member") => {
-                let absent = self.now - self.worked_at[finding.subject.parse::<usize>().unwrap()];
-                assert!(absent >= REBOOT_SECONDS, "evicts a member after {absent} s: {finding:?}");
-            }
-            Some("rescue_cluster") => {
-                let mut reachable = self.members().filter(|member| self.is_reachable(*member)).peekable();
-                assert!(reachable.peek().is_some(), "recovers without a witness: {finding:?}");
-                assert!(!reachable.any(|member| self.works(member)), "recovers a cluster with quorum: {finding:?}");
-                assert_eq!(finding.fix_params, None, "recovers without a person's declaration");
-            }
-            _ => {}
-        }
-    }
-
-    /// Checks the state after a lasting fault. `notified` has the last notification of each alert that is firing.
-    fn assert_notified(&self, notified: &[Finding]) {
-        let has =
-            |code, subject: &str| notified.iter().any(|finding| finding.code == code && finding.subject == subject);
-        let reachable = || self.members().filter(|member| self.is_reachable(*member));
-        if self.leader.is_none() && reachable().next().is_some() {
-            assert!(has(Code::NoQuorum, ""), "the loss of quorum is hidden by {notified:?}");
-        }
-
-        let has_witness = self.leader.is_some_and(|leader| self.is_reachable(leader));
-        let has_outage = has(Code::NoQuorum, "") || has(Code::Unreachable, "");
-        for member in self.members().filter(|member| !self.works(*member)) {
-            assert!(
-                has(Code::MemberDown, &member.to_string()) || (has_outage && !has_witness),
-                "the loss of {member} is hidden by {notified:?}"
-            );
-        }
+        investigation
     }
 }
 
@@ -180,21 +128,21 @@ struct Console {
 }
 
 impl Console {
-    fn new(size: usize) -> Self {
+    fn new(truth: &Truth) -> Self {
         let member = |index: usize| MemberView {
             id: MemberId(index as u64),
             name: index.to_string(),
-            role: MemberRole::Voter,
+            role: if index < truth.voters { MemberRole::Voter } else { MemberRole::Learner },
             peer_urls: Vec::new(),
             client_urls: Vec::new(),
-            host: Some(HostId::from_random([index as u8; 10])),
+            host: Some(truth::host(index)),
             reachability: Reachability::Answering,
             status: Some(MemberStatus { version: String::new(), ..fixtures::member_status() }),
             last_seen: Some(Timestamp(0)),
             verdict: Default::default(),
             unit: None,
         };
-        let view = ClusterView { members: (0..size).map(member).collect(), ..fixtures::cluster_view() };
+        let view = ClusterView { members: truth.members().map(member).collect(), ..fixtures::cluster_view() };
         Self { view, assessment: Assessment::default(), incidents: Incidents::default() }
     }
 
@@ -202,14 +150,9 @@ impl Console {
     fn observe(&mut self, truth: &mut Truth, phase: &Phase) -> Vec<FindingStatus> {
         let diagnosis =
             Diagnosis { members: truth.members().map(|member| truth.inspect(member)).collect(), ..Default::default() };
-        let operation =
-            phase.operation.map(|(kind, state)| OperationSummary { kind: kind.into(), state, ..fixtures::operation() });
-        let mut investigation = Investigation::default();
-        for (code, member) in [phase.activity; 3].into_iter().flatten() {
-            investigation
-                .suspects
-                .observe(vec![Finding::new(code, Severity::Warning, "sampled").with_subject(member.to_string())], &[]);
-        }
+        let (operation, investigation) = (phase.operation_summary(self.view.taken_at), phase.investigation());
+        let comparison = Ok(truth.compare(phase.diverged));
+        self.view.notes.maintenance = phase.window();
 
         let (start, mut current) = (truth.now + 1, Vec::new());
         for second in &TICKS[..phase.ticks] {
@@ -225,22 +168,27 @@ impl Console {
                 inspection: None,
                 diagnosis: Some(&diagnosis).filter(|_| *second > 0),
                 investigation: &investigation,
-                comparison: None,
+                comparison: Some(&comparison),
                 fenced_snapshots: &[],
                 operation: operation.as_ref(),
                 tasks: &[],
-                thresholds: &Thresholds::default(),
+                thresholds: &Thresholds { deliberate_stop_minutes: STOP_MINUTES, ..Thresholds::default() },
                 now: self.view.taken_at,
             };
             self.assessment = observed.assessment();
             let Evaluation { findings, unevaluated_codes } = evaluate(&observed);
-            findings.iter().for_each(|finding| truth.assert_harmless(finding));
+            for finding in &findings {
+                truth.assert_harmless(finding, phase);
+                if observed.diagnosis.is_some() {
+                    truth.assert_respects_intent(finding, phase);
+                }
+            }
 
             let status = |finding| FindingStatus {
                 cluster: None,
                 cluster_name: String::new(),
                 finding,
-                silenced: false,
+                silenced: phase.has_window,
                 dismissed: false,
             };
             current = findings.into_iter().map(status).collect();
@@ -252,37 +200,46 @@ impl Console {
     }
 }
 
-fn check_history(size: usize, phases: &[Phase]) {
-    let mut truth = Truth { states: vec![State::Working; size], leader: Some(0), worked_at: vec![0; size], now: 0 };
-    let mut console = Console::new(size);
-    let repair = Phase { changes: [Some(State::Working); 5], activity: None, operation: None, ticks: 7 };
+/// Returns the findings at the end of each phase.
+fn check_history(mut truth: Truth, phases: &[Phase]) -> Vec<Finding> {
+    let (mut console, mut seen) = (Console::new(&truth), Vec::new());
+    let repair = Phase { changes: [Some(State::Working); 6], ticks: 7, ..Phase::default() };
 
     for phase in phases.iter().chain([&repair]) {
-        truth.states.iter_mut().zip(phase.changes).for_each(|(state, change)| *state = change.unwrap_or(*state));
-        let findings = console.observe(&mut truth, phase);
+        truth.change(&phase.changes);
+        let findings: Vec<Finding> =
+            console.observe(&mut truth, phase).into_iter().map(|status| status.finding).collect();
 
         // An operation can restart members, so it excuses them for the time of a reboot.
         let seconds = TICKS[phase.ticks - 1];
-        if seconds >= 60 + phase.operation.map_or(0, |_| REBOOT_SECONDS) {
-            truth.assert_notified(&console.incidents.firing().map(|alert| alert.finding.clone()).collect::<Vec<_>>());
+        if !phase.has_window && seconds >= 60 + phase.operation.map_or(0, |_| REBOOT_SECONDS) {
+            truth.assert_notified(&console.incidents.firing().map(|alert| &alert.finding).collect::<Vec<_>>(), phase);
         }
-
-        let faults: Vec<&State> = truth.states.iter().filter(|state| **state != State::Working).collect();
-        if faults == [&State::Off] && seconds > REBOOT_SECONDS {
-            assert!(
-                findings.iter().any(|status| status.finding.fix.as_deref() == Some("replace_member")),
-                "no fix in {findings:?}"
-            );
+        if let Some(fix) = truth.required_fix(phase).filter(|_| seconds > REBOOT_SECONDS) {
+            assert!(findings.iter().any(|finding| finding.fix.as_deref() == Some(fix)), "no {fix} in {findings:?}");
         }
+        seen.extend(findings);
     }
+
     assert_eq!(console.incidents.firing().next(), None, "an alert outlasts the faults");
+    seen
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(10_000) })]
+#[test]
+fn advice_is_harmless_and_alerts_follow_the_faults() {
+    let defaults = ProptestConfig::default();
+    let config = ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(8 * defaults.cases) };
+    let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let histories = (select(&[3, 5]), proptest::bool::weighted(0.4), prop::collection::vec(phase(), 1..5));
 
-    #[test]
-    fn advice_is_harmless_and_alerts_follow_the_faults(size in select(&[3, 5]), phases in prop::collection::vec(phase(), 1..5)) {
-        check_history(size, &phases);
-    }
+    let missing = RefCell::new(SITUATIONS.to_vec());
+    let result = runner.run(&histories, |(voters, has_learner, phases)| {
+        let findings = check_history(Truth::new(voters, has_learner), &phases);
+        missing.borrow_mut().retain(|(_, occurs)| !findings.iter().any(*occurs));
+        Ok(())
+    });
+    result.unwrap();
+
+    let missing: Vec<&str> = missing.into_inner().into_iter().map(|(name, _)| name).collect();
+    assert!(missing.is_empty(), "no history has these situations: {missing:?}");
 }
