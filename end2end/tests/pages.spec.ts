@@ -102,6 +102,9 @@ test("all pages, with a cluster @phone @soak-phone", async ({ page, console: ser
       await expect(page.getByRole("heading", { level: 1, name: heading })).toBeVisible();
       await expect(page.getByRole("heading", { name: "Not found" })).toHaveCount(0);
       await expectNoSidewaysScroll(page);
+      for (const table of await page.locator(".snapshot-list .table-scroll").all()) {
+        expect(await table.evaluate((box) => box.scrollWidth - box.clientWidth), "hidden width of the snapshots").toBe(0);
+      }
       await shots(page, `page${route.replaceAll(/[/:]+/g, "-")}`);
     });
   }
