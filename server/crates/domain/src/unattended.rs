@@ -70,3 +70,15 @@ fn each_condition_holds_exactly_the_work_that_it_makes_unsafe() {
         }
     }
 }
+
+#[test]
+fn message_names_what_the_work_waits_for() {
+    for (hold, subject) in [
+        (Hold::Clock, "clock"),
+        (Hold::OutdatedRecords, "restored from a backup"),
+        (Hold::Window, "maintenance window"),
+        (Hold::Operation, "another operation"),
+    ] {
+        assert!(hold.message().contains(subject), "{hold:?}");
+    }
+}

@@ -200,6 +200,50 @@ mod tests {
     }
 
     #[test]
+    fn clocks_may_differ_by_five_minutes() {
+        for (millis, is_doubted) in [(300_000, false), (300_001, true)] {
+            let ahead = ClockEvidence { offsets_millis: vec![millis], ..evidence(0, false, &[]) };
+            let set_back = ClockEvidence { now: START.plus_millis(-millis), ..evidence(0, true, &[0]) };
+            assert_eq!(confirmed().next(&ahead).doubt, is_doubted.then_some(Contradicted));
+            assert_eq!(confirmed().next(&set_back).doubt, is_doubted.then_some(SetBack));
+        }
+    }
+
+    #[test]
+    fn hosts_that_agree_with_the_console_never_supply_its_offset() {
+        let tie = ClockEvidence { offsets_millis: vec![-HOUR, 300_000], ..evidence(0, false, &[]) };
+        assert_eq!(confirmed().next(&tie).offset_millis, -HOUR);
+    }
+
+    #[test]
+    fn half_of_the_hosts_are_no_majority() {
+        assert_eq!(confirmed().next(&evidence(1, false, &[0, 0, 0, -2, -2])).doubt, None);
+        assert_eq!(confirmed().next(&evidence(1, false, &[0, 0, -2, -2])).doubt, Some(Contradicted));
+    }
+
+    #[test]
+    fn silent_check_is_dated_and_a_jump_discards_the_known_offset() {
+        let fast = confirmed().next(&evidence(2, true, &[2]));
+        assert_eq!(fast.next(&evidence(3, false, &[])).checked_at, START.plus_millis(3 * HOUR));
+
+        let jumped = fast.next(&evidence(9, true, &[]));
+        assert_eq!((jumped.doubt, jumped.follows_hosts), (Some(Unconfirmed), false));
+        assert_eq!(fast.next(&evidence(3, false, &[0])).doubt, None);
+    }
+
+    #[test]
+    fn offset_is_rounded_to_a_readable_unit() {
+        for (millis, text) in [
+            (330_000, "6 minutes ahead of"),
+            (-HOUR, "60 minutes behind"),
+            (5 * HOUR / 2, "3 hours ahead of"),
+            (-60 * HOUR, "3 days behind"),
+        ] {
+            assert_eq!(describe_offset(millis), text);
+        }
+    }
+
+    #[test]
     fn uncontradicted_clock_is_accepted_after_a_week_unless_the_console_is_cut_off() {
         for (jump, offsets) in [(-999, &[0][..]), (999, &[][..])] {
             let jumped = confirmed().next(&evidence(jump, true, offsets));

@@ -94,6 +94,23 @@ mod tests {
     }
 
     #[test]
+    fn failed_snapshot_always_has_a_reason() {
+        for (problem, reason) in [("", "the snapshot is incomplete"), ("disk full", "disk full")] {
+            let failed = Snapshot { state: SnapshotState::Failed, problem: problem.into(), ..taken(1, 1) };
+            assert_eq!(failed.not_restorable_reason().as_deref(), Some(reason));
+        }
+    }
+
+    #[test]
+    fn restore_keeps_its_source_a_twin_and_uploaded_snapshots() {
+        let source = taken(2, 20);
+        let twin = Snapshot { at: source.at, ..taken(3, 20) };
+        let uploaded = Snapshot { origin: SnapshotOrigin::Upload, ..taken(4, 40) };
+
+        assert_eq!([&source, &twin, &uploaded].map(|snapshot| snapshot.is_discarded_by(&source)), [false; 3]);
+    }
+
+    #[test]
     fn restore_discards_the_snapshots_after_its_source() {
         // A change of users raises no revision.
         let all = [taken(1, 10), taken(2, 20), taken(3, 20), taken(4, 40)];
