@@ -151,6 +151,13 @@ if [ -n "$unit" ] && state=$(systemctl show --property=SubState --value -- "$uni
   case $limit:$ending in infinity:*) ;; *[Ss]'tart operation timed out'*) say start_timeout "$limit" ;; esac
 fi 2>/dev/null
 
+# systemd also tracks the mounts that it did not make.
+[ "$pid" != 0 ] || [ -z "$unit" ] || for path in "$data" "$wal"; do
+  started=$(systemctl show --property=ExecMainStartTimestampMonotonic --value -- "$unit")
+  mounted=$(systemctl show --property=ActiveEnterTimestampMonotonic --value -- "$(findmnt -fno TARGET --target "$path")")
+  [ "$started" -gt 0 ] && [ "$mounted" -gt "$started" ] && say mounted_since_start yes
+done 2>/dev/null
+
 if command -v selinuxenabled >/dev/null && selinuxenabled; then
   say denials "$({ tail -n 5000 /var/log/audit/audit.log || journalctl --dmesg --lines=5000 --output=cat; } 2>/dev/null |
     grep 'avc: *denied.*etcd.*permissive=0' | tail -n 1)"

@@ -104,6 +104,9 @@ fn unit_failure_cause(host: &MemberInspection) -> Option<Cause> {
 fn exit_cause(host: &MemberInspection) -> Cause {
     let start = |kind, evidence: String| Cause::new(kind, evidence, Remedy::Start).with_severity(Severity::Warning);
     let next = host.next.as_ref().ok();
+    if host.failure.is_mounted_since_start && host.state == SurvivorState::Failed {
+        return start(Kind::Disk, "etcd failed before its data disk was mounted".into());
+    }
     if log::reports_removal(&host.file_log) || log::reports_removal(&host.log) {
         let evidence = format!("its data belongs to a removed member: “{}”", log::REMOVAL_PHRASE);
         return Cause::new(Kind::RemovedMember, evidence, Remedy::Replace);

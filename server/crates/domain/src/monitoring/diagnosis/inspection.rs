@@ -55,6 +55,9 @@ pub struct UnitFailure {
     pub failed_command: Option<String>,
     /// The required units that are not active.
     pub missing_units: Vec<String>,
+    /// Whether the data disk was mounted after etcd's last start, whose errors are then about other data.
+    #[serde(default)]
+    pub is_mounted_since_start: bool,
     /// Whether the service manager is starting new processes, as in a crash loop.
     #[serde(default)]
     pub is_restarting: bool,

@@ -288,3 +288,13 @@ fn process_that_uses_the_data_prevents_a_start() {
     assert_eq!((causes[0].kind, &causes[0].remedy), (Kind::DataInUse, &Remedy::Manual));
     assert!(causes[0].prevents_start() && causes[0].evidence.contains("rsync (PID 7)"), "{causes:?}");
 }
+
+#[test]
+fn error_from_before_the_mount_does_not_count_against_the_data() {
+    let mut host = failed_host(&["panic: tocommit(90) is out of range [lastIndex(0)]"]);
+    assert_eq!(diagnose(&host)[0].remedy, Remedy::Replace);
+
+    host.failure.is_mounted_since_start = true;
+    let cause = diagnose(&host).remove(0);
+    assert!(cause.remedy == Remedy::Start && !cause.prevents_start(), "{cause:?}");
+}

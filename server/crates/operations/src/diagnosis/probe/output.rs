@@ -98,6 +98,7 @@ impl ProbeOutput {
         let required = self.get("required").split("\n\n").filter(|unit| !unit.contains("ActiveState=active"));
         UnitFailure {
             selinux_denial: self.selinux_denial(),
+            is_mounted_since_start: self.has("mounted_since_start"),
             is_restarting,
             is_starting: self.get("sub_state") == "start",
             start_timeout: self.all("start_timeout").next().map(str::to_owned),
