@@ -188,7 +188,7 @@ pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> Strin
     match (snapshot.revision, live) {
         (Some(snapshot_revision), Some(live)) if live > snapshot_revision.0 => {
             format!(
-                "Everything written {loss_period} is lost: {}.",
+                "Everything written {loss_period} is lost: at most {}.",
                 format::plural_grouped(live - snapshot_revision.0, "revision")
             )
         }
@@ -253,8 +253,8 @@ mod tests {
     #[test]
     fn data_loss_message_counts_revisions_since_the_snapshot_or_says_the_count_is_unknown() {
         let snapshot = Snapshot { revision: Some(JsonU64(1000)), ..sample::snapshot() };
-        assert!(data_loss_message(&snapshot, Some(1500)).ends_with("is lost: 500 revisions."));
-        assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: 1 revision."));
+        assert!(data_loss_message(&snapshot, Some(1500)).ends_with("is lost: at most 500 revisions."));
+        assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: at most 1 revision."));
         assert!(data_loss_message(&snapshot, Some(1000)).starts_with("Nothing"));
         assert!(data_loss_message(&snapshot, None).ends_with("lost revisions is unknown."));
         assert!(
