@@ -135,8 +135,8 @@ impl ServiceManager for Systemd {
         ReversibleActions {
             actions: vec![
                 self.reset_failure(),
-                // The unit was loaded after its files were written, and the link matters only at boot.
-                self.systemctl(&["enable", "--no-reload"]).into(),
+                // Without the reload, `systemctl show` can keep reporting the unit as disabled.
+                self.systemctl(&["enable"]).into(),
                 self.systemctl(&["start", "--no-block"]).into(),
             ],
             // A failed stop must end the rollback, so that `member/` is not moved under a running etcd.
