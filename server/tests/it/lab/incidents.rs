@@ -358,6 +358,10 @@ async fn run_incident(incident: Incident) {
     if incident.snapshot {
         cluster.take_snapshot().await;
     }
+    // An inspection may or may not see the short stop in which such a script damages the data.
+    if incident.fault.contains("systemctl stop") && !incident.is_withheld {
+        cluster.allow_fixes_after_a_stop().await;
+    }
     let writer = incident.has_writer.then(|| cluster.start_writer());
     exec_on_hosts(incident.fault).await;
     // A member failure triggers an inspection automatically, but this fault has no symptoms. Inspect now instead of

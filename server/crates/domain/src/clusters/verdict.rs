@@ -47,7 +47,7 @@ pub struct MemberVerdict {
     /// Since when a working majority has not heard from the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed_since: Option<Timestamp>,
-    /// When somebody stopped the member on purpose, if it has not been started since.
+    /// When somebody stopped the member on purpose, if it has not responded since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_at: Option<Timestamp>,
     /// Whether the member's data differs from that of other members.

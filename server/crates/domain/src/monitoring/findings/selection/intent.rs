@@ -92,7 +92,8 @@ fn work_in_progress(observed: &ClusterObservation<'_>) -> Option<String> {
 
     let minutes = u64::from(thresholds.deliberate_stop_minutes);
     let stopped = view.members.iter().find(|member| {
-        last_exit(member, observed).and_then(MemberExit::stopped_at).is_some_and(|at| now.since(at) < minutes * 60_000)
+        let stopped_at = last_exit(member, observed).and_then(MemberExit::stopped_at).or(member.verdict.stopped_at);
+        stopped_at.is_some_and(|at| now.since(at) < minutes * 60_000)
     })?;
     Some(format!(
         "for {} after the stop of {}, because somebody may still be at work",

@@ -57,8 +57,8 @@ impl Cluster {
         self
     }
 
-    fn evaluate(&self, candidates: Vec<Finding>) -> Evaluation {
-        let observed = ClusterObservation {
+    fn observed(&self) -> ClusterObservation<'_> {
+        ClusterObservation {
             view: &self.view,
             recent: &self.samples.0,
             backups: None,
@@ -71,8 +71,11 @@ impl Cluster {
             tasks: &[],
             thresholds: &self.thresholds,
             now: self.view.taken_at,
-        };
-        select(candidates, &observed)
+        }
+    }
+
+    fn evaluate(&self, candidates: Vec<Finding>) -> Evaluation {
+        select(candidates, &self.observed())
     }
 
     fn select(&self, candidate: Finding) -> Finding {

@@ -55,6 +55,20 @@ fn stop_still_counts_after_the_host_has_gone_silent() {
 }
 
 #[test]
+fn stop_still_counts_after_a_start_that_did_not_succeed() {
+    for attempt in [ended(CRASH), MemberDiagnosis { running: true, ..Default::default() }] {
+        let mut cluster = Cluster::new(3, 2).inspected("m3", attempt);
+        cluster.view.members[2].verdict.stopped_at = Some(Timestamp(0));
+
+        assert!(cluster.observed().assessment().stops.is_empty(), "the next verdict forgets the stop");
+        assert_withheld(&cluster.select(replacement()), "after the stop of m3");
+    }
+
+    let reinstalled = Cluster::new(3, 2).inspected("m3", MemberDiagnosis::default());
+    assert_eq!(reinstalled.observed().assessment().stops, [("m3".to_owned(), None)]);
+}
+
+#[test]
 fn process_that_uses_a_members_data_withholds_a_recovery() {
     let cluster = Cluster::new(3, 1).inspected("m2", with_cause(CauseKind::DataInUse, Remedy::Manual));
 
