@@ -25,6 +25,10 @@ const ADVICE: &str = "Wait until that host is back, or cancel its shutdown with 
 pub(crate) struct Schedules(BTreeMap<String, Result<u64, CallError>>);
 
 impl Schedules {
+    fn notices(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter_map(|(member, seconds)| Shutdown::notice(member, *seconds.as_ref().ok()?))
+    }
+
     /// The shutdowns of the responding members, and a warning for each of their hosts that could not be checked.
     pub fn of_responding(&self, observation: &Observation) -> (Vec<Shutdown>, Vec<String>) {
         let (mut shutdowns, mut warnings) = (Vec::new(), Vec::new());
@@ -78,11 +82,6 @@ fn first_refusal(stops: &[Stop<'_>], observation: &Observation, shutdowns: &[Shu
 
 impl Planner {
     pub(crate) async fn check_shutdowns(&self, kind: OperationKind, plan: &mut Plan) {
-        // A restore must be able to start. Its guards still protect the restored cluster.
-        if kind.disruption() == Disruption::ClusterDown {
-            return;
-        }
-
         let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
         for stops in stops_by_cluster(plan) {
             let cluster = stops[0].cluster;
@@ -91,6 +90,13 @@ impl Planner {
 
             let schedules = self.shutdown_schedules(&others).await;
             if schedules.0.is_empty() {
+                continue;
+            }
+            // A restore must be able to start. Its guards still protect the restored cluster.
+            if kind.disruption() == Disruption::ClusterDown {
+                warnings.extend(
+                    schedules.notices().map(|notice| format!("The operation can pause, because {notice}. {ADVICE}.")),
+                );
                 continue;
             }
             // The plan's own checks report a cluster that cannot be observed.

@@ -132,6 +132,9 @@ async fn soak_no_member_stops_while_another_host_is_about_to_shut_down() {
         assert_check(&cluster.plan(kind, params).await, "quorum", "fail", &notice);
     }
 
+    let restore = json!({"cluster": cluster.id, "snapshot": cluster.take_snapshot().await["id"]});
+    assert_contains_all(&cluster.plan("restore_in_place", restore).await["warnings"].to_string(), &[&notice]);
+
     // A distant shutdown blocks nothing. The first member that restarts then schedules an imminent one.
     cluster.exec(1, "shutdown -r +600").await;
     let first = usize::from(cluster.leader_index().await == 0);

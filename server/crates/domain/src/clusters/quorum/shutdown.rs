@@ -15,6 +15,18 @@ pub struct Shutdown {
     pub seconds_left: u64,
 }
 
+impl Shutdown {
+    /// Describes the shutdown of a member's host, if it is imminent.
+    pub fn notice(member: &str, seconds_left: u64) -> Option<String> {
+        let when = match seconds_left {
+            0 => "is shutting down".to_owned(),
+            1..=IMMINENT_SECONDS => format!("shuts down in {}", pluralize(seconds_left.div_ceil(60), "minute")),
+            _ => return None,
+        };
+        Some(format!("the host of {member} {when}"))
+    }
+}
+
 impl MembershipChange {
     /// The member that this change stops or removes.
     pub fn stopped_member(&self) -> Option<MemberId> {
@@ -36,15 +48,10 @@ impl Roster {
         let (mut later, mut notices) = (self.clone(), Vec::new());
         for member in later.members.iter_mut().filter(|member| member.id != stopped) {
             let shutdown = shutdowns.iter().find(|shutdown| shutdown.member == member.id);
-            let when = match shutdown.map(|shutdown| shutdown.seconds_left) {
-                Some(0) => "is shutting down".to_owned(),
-                Some(seconds @ 1..=IMMINENT_SECONDS) => {
-                    format!("shuts down in {}", pluralize(seconds.div_ceil(60), "minute"))
-                }
-                _ => continue,
-            };
-            member.healthy = false;
-            notices.push(format!("the host of {} {when}", member.name));
+            if let Some(notice) = shutdown.and_then(|shutdown| Shutdown::notice(&member.name, shutdown.seconds_left)) {
+                member.healthy = false;
+                notices.push(notice);
+            }
         }
 
         let after = later.evaluate(change).after;
