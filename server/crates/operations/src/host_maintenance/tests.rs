@@ -118,8 +118,3 @@ fn each_host_is_compared_before_the_next_and_only_that_step_can_be_skipped() {
         assert!(plan.steps[..3].iter().map(|step| step.skippable).eq([false, false, true]));
     }
 }
-
-#[test]
-fn reboot_cannot_be_rolled_back() {
-    assert_eq!(sample_reboot_plan().point_of_no_return, Some(0));
-}

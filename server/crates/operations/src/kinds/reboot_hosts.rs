@@ -56,7 +56,6 @@ pub(crate) fn build_plan(survey: &Survey, params: &RebootHostsParams) -> Result<
 
     let (down, learners) = (context.down_member_names(), context.learner_names());
     plan.steps.push(membership::verify_step(&context.target(), &down, &learners, "reboot"));
-    plan.point_of_no_return = Some(0);
     plan.expected_seconds = 120 * u32::try_from(survey.hosts.len()).unwrap_or(1);
     Ok(plan)
 }
