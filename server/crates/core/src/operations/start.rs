@@ -162,6 +162,16 @@ impl Operations {
             return Ok(());
         }
         for (paused, takeover) in self.superseded_operations(plan).await? {
+            // These repairs expect the members at their recorded client URLs.
+            if matches!(plan.kind(), Some(OperationKind::StartMembers | OperationKind::RepairDrift))
+                && keeps_members_closed(&paused)
+            {
+                let message = "the paused operation keeps members closed to clients, so this repair cannot finish";
+                let advice = "Fix and start etcd on the member's host, then retry the paused operation";
+                plan.checks.push(Check::new("paused_operation", paused.id.as_str(), Verdict::Fail, message, advice));
+                continue;
+            }
+
             let (verdict, message) = match takeover {
                 Takeover::Suspend => (Verdict::Pass, "the paused operation can continue after this one"),
                 Takeover::End => {
@@ -324,6 +334,15 @@ fn locked_error(holder: &OperationId, resource: &str) -> CoreError {
     Problem::new(ProblemKind::Conflict, format!("Operation {holder} has locked {resource}"))
         .with_detail("Wait for that operation to finish, or open it and choose an action.")
         .into()
+}
+
+/// Whether a restore or a quorum recovery has closed members to clients that only a later step opens.
+fn keeps_members_closed(operation: &OperationRow) -> bool {
+    let Ok(plan) = serde_json::from_str::<Plan>(&operation.plan_json) else { return false };
+    let begun = operation.steps_done as usize + 1;
+    plan.kind().is_some_and(|kind| kind.properties().blocks_snapshots)
+        && plan.steps.iter().take(begun).any(|step| step.key == "close")
+        && plan.steps.iter().skip(begun).any(|step| step.key.starts_with("open_"))
 }
 
 #[cfg(test)]

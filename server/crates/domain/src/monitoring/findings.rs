@@ -19,6 +19,7 @@ mod readiness;
 mod renewal;
 mod replay;
 mod resources;
+mod restoring;
 mod rules;
 mod selection;
 mod settings;

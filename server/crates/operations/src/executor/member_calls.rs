@@ -170,7 +170,11 @@ impl StepExecutor {
 
         let change = MembershipChange::Restart(listed.id);
         match observation.roster.evaluate(&change).refused {
-            Some(reason) => Err(reason.into()),
+            Some(reason) => {
+                let unhealthy = observation.roster.members.iter().filter(|other| !other.healthy);
+                let notes: Vec<String> = unhealthy.map(|other| format!("; {} is not healthy", other.name)).collect();
+                Err(format!("{}{}", reason.trim_end_matches('.'), notes.concat()).into())
+            }
             None => Box::pin(self.check_shutdowns(&observation, &change)).await,
         }
     }

@@ -228,8 +228,8 @@ impl RestorePlanBuilder<'_> {
             if self.members.len() > 2 {
                 let guard = Effect::Guard {
                     condition: Condition::CanStop { cluster: self.partly_open_target(i), member: member_ref },
-                    otherwise: "stopping this member now would cause quorum loss. Wait until the other members are \
-                     healthy, then retry"
+                    otherwise: "stopping this member now would cause quorum loss. Start etcd on the host of each \
+                     member that is down, then retry. If a host is lost, recover the cluster without it"
                         .into(),
                 };
                 actions.push(guard.into());

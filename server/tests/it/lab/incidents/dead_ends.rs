@@ -174,6 +174,33 @@ async fn soak_host_that_is_lost_while_a_restore_is_closed_to_clients_is_left_out
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_member_that_stops_during_a_waiting_restore_is_named_and_the_restore_finishes() {
+    let cluster = LabCluster::with_hosts(3, 3).await;
+    let app = &cluster.env.app;
+    let restore = app.run_until("waiting", "restore_in_place", cluster.prepare_restore().await).await;
+    cluster.exec(1, "systemctl stop etcd").await;
+    let name = &cluster.host(1).name;
+    let stop = format!("Somebody stopped etcd on {name}");
+    let names_stop = |finding: &Value| text(&finding["evidence"]).contains(&stop);
+    cluster.diagnose().await;
+    cluster.wait_for_finding(|finding| finding["code"] == "operation_paused" && names_stop(finding)).await;
+
+    app.apply_action(&restore, "proceed").await;
+    let paused = app.wait_until_paused_or_ended(&restore, 4 * TIMEOUT).await;
+    assert_eq!(paused["summary"]["state"], "stuck");
+    assert!(text(&paused["summary"]["reason"]).contains(&format!("{name} is not healthy")), "{}", paused["summary"]);
+    let outage = cluster.wait_for_finding(|finding| finding["code"] == "unreachable" && names_stop(finding)).await;
+    let evidence = text(&outage["evidence"]);
+    assert!(!evidence.contains("another cluster") && !evidence.contains("listen-client-urls"), "{evidence}");
+    assert_check(&cluster.plan("start_members", cluster.params()).await, "paused_operation", "fail", "cannot finish");
+
+    cluster.exec(1, "systemctl start etcd").await;
+    app.finish_with_action(&restore, "retry").await;
+    cluster.wait_healthy(3).await;
+    cluster.assert_restored().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_last_member_that_a_restore_cannot_open_is_replaced() {
     let cluster = LabCluster::with_hosts(4, 3).await;
     let app = &cluster.env.app;

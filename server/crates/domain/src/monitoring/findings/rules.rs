@@ -2,7 +2,7 @@
 
 use super::{
     Comparison, Finding, FindingCode as Code, Inspection, Investigation, Severity, Thresholds, availability, causes,
-    explanations, fixes, integrity, readiness, resources, selection,
+    explanations, fixes, integrity, readiness, resources, restoring, selection,
 };
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
@@ -95,6 +95,16 @@ impl ClusterObservation<'_> {
 
 /// The findings of one cluster.
 pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
+    let Some(restore) = observed.operation.filter(|operation| restoring::outdates_record(operation)) else {
+        return apply_rules(observed);
+    };
+
+    let mut evaluation = apply_rules(&ClusterObservation { diagnosis: None, ..*observed });
+    restoring::explain(&mut evaluation.findings, restore, observed);
+    evaluation
+}
+
+fn apply_rules(observed: &ClusterObservation<'_>) -> Evaluation {
     let ClusterObservation { view, operation, now, .. } = *observed;
 
     let mut findings = availability::findings(observed);

@@ -215,6 +215,34 @@ fn operation_excuses_a_voter_for_the_time_of_a_reboot_unless_it_plans_an_outage(
 }
 
 #[test]
+fn unfinished_restore_names_a_stopped_member_and_gives_no_advice_from_the_old_record() {
+    use crate::monitoring::diagnosis::{Cause, MemberExit};
+    use crate::monitoring::findings::evaluate;
+
+    let host =
+        |kind| MemberDiagnosis { causes: vec![Cause::manual(kind, "old record", "old record")], ..Default::default() };
+    let stop = "Somebody stopped etcd on m2";
+    for kind in ["restore_in_place", "rescue_cluster"] {
+        for state in [OperationState::Waiting, OperationState::Stuck] {
+            let exit = Some(MemberExit::stop(Timestamp(0)));
+            let mut cluster = Cluster::new(3, 0)
+                .during(kind, state)
+                .inspected("m1", MemberDiagnosis { running: true, ..host(CauseKind::Listener) })
+                .inspected("m2", MemberDiagnosis { exit, ..host(CauseKind::OtherCluster) });
+
+            let findings = evaluate(&cluster.observed()).findings;
+            let paused = findings.iter().find(|finding| finding.code == Code::OperationPaused).unwrap();
+            assert!(paused.evidence.contains(stop) && !paused.evidence.contains("m1"), "{paused:?}");
+            assert!(findings.iter().all(|finding| !finding.evidence.contains("old record")), "{findings:?}");
+
+            // The inspection is older than the pause.
+            cluster.operation.as_mut().unwrap().updated_at = Timestamp(1);
+            assert!(evaluate(&cluster.observed()).findings.iter().all(|finding| !finding.evidence.contains(stop)));
+        }
+    }
+}
+
+#[test]
 fn lock_hides_only_the_planned_findings_of_its_member() {
     let cluster = Cluster::new(3, 2).locked(OperationState::Waiting);
 
