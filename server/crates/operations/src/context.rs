@@ -91,6 +91,11 @@ pub trait ClusterStore: Send + Sync {
         BTreeMap::new()
     }
 
+    /// A member's name in the last known member list.
+    fn last_known_name(&self, _id: &ClusterId, _member: MemberId) -> Option<String> {
+        None
+    }
+
     /// The hosts that are locked or being rebooted, in any cluster.
     async fn hosts_in_maintenance(&self) -> Result<Vec<HostMaintenance>, StoreError> {
         Ok(Vec::new())

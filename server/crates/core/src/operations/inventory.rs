@@ -212,6 +212,11 @@ impl ClusterStore for ConsoleInventory {
         }
     }
 
+    fn last_known_name(&self, id: &ClusterId, member: MemberId) -> Option<String> {
+        let view = self.0.live().ok()?.view(id)?;
+        view.members.iter().find(|known| known.id == member).map(|known| known.name.clone())
+    }
+
     async fn hosts_in_maintenance(&self) -> Result<Vec<HostMaintenance>, StoreError> {
         let operations = self.0.store.unfinished_operation_summaries().await?;
         Ok(operations.iter().filter_map(|operation| operation.host_maintenance()).collect())

@@ -35,7 +35,12 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<
     super::ensure_token(planner, &mut params.token)?;
     let mut names = Vec::new();
     for id in &params.members {
-        names.extend(inspection.context.find_member("members", *id)?.map(ClusterMember::name));
+        // Without quorum, etcd confirms no member list.
+        let confirmed = inspection.context.find_member("members", *id)?.map(ClusterMember::name);
+        let name = confirmed.or_else(|| planner.clusters.last_known_name(&record.id, *id));
+        names.push(
+            name.ok_or_else(|| PlanError::field("members", format!("Member {id} not found in {}", record.name)))?,
+        );
     }
     let (mut repairs, download_url) = (Vec::new(), planner.environment.download_url());
     for member in diagnosed.iter().filter(|member| params.members.is_empty() || names.contains(&member.record.name)) {

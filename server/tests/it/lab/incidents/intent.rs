@@ -110,6 +110,14 @@ async fn soak_start_skips_and_names_a_locked_host() {
     // Without names, the operation starts every member that it may.
     cluster.run("start_members", cluster.params()).await;
     cluster.wait_for_voters(2, 3).await;
+
+    // A start of the locked member would also restore quorum, but the fix repairs the other member.
+    let id = cluster.node_view(1).await["id"].clone();
+    cluster.exec(1, "chown -R root: /var/lib/etcd/member; systemctl stop etcd").await;
+    cluster.wait_for_finding(|f| f["code"] == "no_quorum" && f["fix"] == "repair_drift").await;
+    cluster.run("repair_drift", json!({"cluster": cluster.id, "members": [id]})).await;
+    cluster.wait_for_voters(2, 3).await;
+
     cluster.exec(2, "[ $(systemctl is-active etcd) = inactive ] && systemctl start etcd").await;
     app.finish_with_action(&lock, "proceed").await;
 }

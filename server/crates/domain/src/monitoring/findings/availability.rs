@@ -53,7 +53,7 @@ fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         finding.add_sentence(&describe_silent_majority(observed, &members));
     }
     Some(match observed.diagnosis {
-        Some(diagnosis) => causes::diagnosed_outage_finding(&finding, view, diagnosis),
+        Some(diagnosis) => causes::diagnosed_outage_finding(&finding, observed, diagnosis),
         None => finding,
     })
 }

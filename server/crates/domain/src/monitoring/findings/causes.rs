@@ -118,7 +118,12 @@ fn certificate_fix(view: &ClusterView, causes: &[&Cause]) -> Option<OperationPar
 }
 
 /// Adds the causes to an outage finding. Offers quorum recovery only if no other fix can restore quorum.
-pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosis) -> Finding {
+pub(super) fn diagnosed_outage_finding(
+    summary: &Finding,
+    observed: &ClusterObservation<'_>,
+    diagnosis: &Diagnosis,
+) -> Finding {
+    let view = observed.view;
     let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
     if voters.iter().all(|voter| !voter.problem.is_empty()) && diagnosis.console.is_none() {
@@ -158,6 +163,16 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     let has_data =
         |voter: &MemberDiagnosis| voter.problem.is_empty() && !voter.causes.iter().any(Cause::rules_out_data);
     let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
+    let repairable = |voter: &MemberDiagnosis| {
+        voter.can_start_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
+    };
+
+    // No fix starts a locked member, so the others must form the quorum.
+    let locked: Vec<String> = observed.excused_members().into_iter().map(member_name).collect();
+    let is_unlocked = |voter: &MemberDiagnosis| !locked.contains(&voter.member);
+    let needs_repair = !has_quorum_of(&|voter| voter.is_up() || (is_unlocked(voter) && startable(voter)))
+        && has_quorum_of(&|voter| voter.is_up() || (is_unlocked(voter) && repairable(voter)));
+
     // A CA rotation also issues a new client certificate for the console.
     let is_fixed_by_ca_rotation = |cause: &Cause| {
         cause.kind == CauseKind::CertificateExpired && causes.iter().any(|cause| cause.remedy == Remedy::RotateCa)
@@ -173,12 +188,10 @@ pub(super) fn diagnosed_outage_finding(summary: &Finding, view: &ClusterView, di
     } else if is_quorum_up {
         let is_interrupted = voters.iter().any(|voter| voter.exceeds_start_timeout());
         finding.with_fix(is_interrupted.then(|| fixes::repair(view, Vec::new())))
-    } else if has_quorum_of(&|voter| voter.is_up() || startable(voter)) {
+    } else if !needs_repair && has_quorum_of(&|voter| voter.is_up() || startable(voter)) {
         let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
         finding.with_fix(fixes::start(view, stopped.cloned().collect()))
-    } else if has_quorum_of(&|voter| {
-        voter.is_up() || voter.can_start_after_repair() || voter.repairs().any(|repair| *repair == Repair::Unmask)
-    }) {
+    } else if has_quorum_of(&|voter| voter.is_up() || repairable(voter)) {
         finding.with_fix(fixes::repair(view, Vec::new()))
     } else {
         finding

@@ -4,7 +4,7 @@ use super::*;
 use crate::UserId;
 use crate::clusters::fleet::Maintenance;
 use crate::monitoring::diagnosis::{Cause, MemberExit, Remedy, Repair};
-use crate::monitoring::findings::fixes;
+use crate::monitoring::findings::{availability, fixes};
 
 const STOP: MemberExit = MemberExit { at: Timestamp(0), deliberate: true };
 const CRASH: MemberExit = MemberExit { deliberate: false, ..STOP };
@@ -111,6 +111,21 @@ fn start_after_an_outage_leaves_out_a_locked_member_unless_it_has_failed() {
 
     assert_withheld(&start(STOP, &["m3"]), "anna has locked the host of m3");
     assert_eq!(start(CRASH, &["m3"]).fix_params.unwrap()["members"], serde_json::json!(["m3"]));
+}
+
+#[test]
+fn outage_offers_the_repair_if_a_start_would_need_the_locked_member() {
+    let outage = |cluster: Cluster| {
+        let cluster = cluster
+            .inspected("m1", MemberDiagnosis { running: true, ..Default::default() })
+            .inspected("m2", with_cause(CauseKind::Permissions, Remedy::Repair(Repair::DataOwner)))
+            .inspected("m3", ended(STOP));
+        cluster.select(availability::findings(&cluster.observed()).remove(0))
+    };
+
+    assert!(outage(Cluster::new(3, 1)).offers(Kind::StartMembers));
+    let locked = outage(Cluster::new(3, 1).locked(OperationState::Waiting));
+    assert!(locked.offers(Kind::RepairDrift) && locked.evidence.contains("locked the host of m3"), "{locked:?}");
 }
 
 #[test]
