@@ -341,6 +341,13 @@ async fn soak_member_that_fails_at_boot_is_reported_and_repaired_under_its_lock(
     cluster.wait_for_finding(|finding| finding["code"] == "member_down" && finding["cause"] == "address").await;
     assert_contains_all(&cluster.host_call(&job, 3, "end --rebooted", 0).await, &["stays locked", "has failed"]);
 
+    // systemd never gives up on the unit that the console installs.
+    let crash_loop = "sed -i 's/^Restart=.*/Restart=always/' $(systemctl show -P FragmentPath etcd)
+        systemctl daemon-reload; systemctl reset-failed etcd; systemctl start --no-block etcd";
+    cluster.exec(0, crash_loop).await;
+    assert_contains_all(&cluster.host_call(&job, 3, "end --rebooted", 0).await, &["stays locked", "keeps failing"]);
+    cluster.exec(0, "systemctl stop etcd").await;
+
     cluster.exec(0, "ip address add 10.254.0.1/32 dev lo").await;
     let finding = cluster.wait_for_finding(|finding| finding["fix"] == "start_members").await;
     cluster.run("start_members", finding["fix_params"].clone()).await;

@@ -4,12 +4,17 @@ use super::StepExecutor;
 use crate::effect::{ClusterTarget, HostState, LaneLocation, MemberRef};
 use crate::error::{CallError, OperationError};
 use crate::membership::MAX_PROMOTION_LAG;
+use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope, reboot};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Command, RemoteError};
 use std::time::Duration;
 
 const UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first starts after a boot can fail because an address or a disk is late.
+const CRASH_LOOP_RESTARTS: u32 = 4;
+/// Longer than the `RestartSec` of the console's units.
+const NEXT_START_DELAY: Duration = Duration::from_secs(7);
 
 #[quorate_macros::boxed_futures]
 impl StepExecutor {
@@ -36,11 +41,9 @@ impl StepExecutor {
                 // An outdated status would show two members down when the next host follows.
                 if result.is_ok() {
                     self.planner.clusters.refresh_status(id).await;
-                } else if let Some(unit) = self.failed_unit(location, id, member).await {
+                } else if let Some(failure) = self.unit_failure(location, id, member).await {
                     // Only a paused operation lets the repair start.
-                    return Err(OperationError::Verify(format!(
-                        "{unit} has failed, and systemd will not restart it. See the cluster's findings for the cause"
-                    )));
+                    return Err(OperationError::Verify(format!("{failure}. See the cluster's findings for the cause")));
                 }
                 result
             }
@@ -61,8 +64,8 @@ impl StepExecutor {
         })
     }
 
-    /// The member's unit, if systemd has given up on it. A kubelet or a container engine keeps trying.
-    async fn failed_unit(
+    /// Describes a unit that systemd has given up on, or that fails at every start. Containers are not checked.
+    async fn unit_failure(
         &self,
         location: &LaneLocation,
         cluster: &quorate_domain::ClusterId,
@@ -74,7 +77,21 @@ impl StepExecutor {
 
         let (_, host) = self.connect_host(location).await.ok()?;
         let state = crate::service::of(&layout).poll(&host, self.planner.environment.now()).await.ok()?;
-        (state.active == "failed").then_some(layout.unit)
+        if state.active != "activating" {
+            return (state.active == "failed")
+                .then(|| format!("{} has failed, and systemd will not restart it", layout.unit));
+        }
+
+        let before = crate::service::of(&layout).status(&host).await.ok()?;
+        if before.presence != SurvivorState::Failed || before.restarts < CRASH_LOOP_RESTARTS {
+            return None;
+        }
+
+        // Somebody may just have removed the cause, so the next start must fail too.
+        tokio::time::sleep(NEXT_START_DELAY).await;
+        let after = crate::service::of(&layout).status(&host).await.ok()?;
+        (after.presence == SurvivorState::Failed && after.restarts > before.restarts)
+            .then(|| format!("{} keeps failing after {} restarts", layout.unit, after.restarts))
     }
 
     async fn is_up(&self, location: &LaneLocation, after_boot: &str) -> Result<bool, OperationError> {

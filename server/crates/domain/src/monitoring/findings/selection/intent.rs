@@ -37,7 +37,12 @@ pub(super) fn leave_locked_members_alone(finding: &mut Finding, observed: &Clust
     let is_maintained = observed.members_in_maintenance().iter().any(|member| member_name(member) == finding.subject);
 
     if is_maintained && operation.state.is_active() {
-        finding.withhold_fix(&format!("Operation {} waits for this member. Cancel it to run the fix.", operation.id));
+        let fix = finding.fix.as_deref().and_then(Kind::parse);
+        let fix = fix.map_or_else(|| "the fix".to_owned(), |kind| format!("“{}”", kind.label()));
+        finding.withhold_fix(&format!(
+            "Operation {} waits for this member. Cancel it, which keeps the lock, and then run {fix}.",
+            operation.id
+        ));
     } else if is_outage(finding) {
         exclude_locked_members(finding, &operation.actor, observed);
     }

@@ -145,6 +145,6 @@ fn member_that_a_running_maintenance_waits_for_has_no_fix() {
         cluster.select(offer(Code::MemberDown, member, Kind::StartMembers))
     };
 
-    assert_withheld(&start(OperationState::Running, "m5"), "Cancel it");
+    assert_withheld(&start(OperationState::Running, "m5"), "Cancel it, which keeps the lock, and then run “Start");
     assert!(start(OperationState::Running, "m4").fix.is_some() && start(OperationState::Waiting, "m5").fix.is_some());
 }
