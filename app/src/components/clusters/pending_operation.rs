@@ -66,6 +66,11 @@ pub(crate) fn heading(summary: &OperationSummary, view: Option<&ClusterView>, no
             ("Closed to clients", view.map_or(summary.updated_at, |view| closed_since(summary, view)))
         }
         OperationState::Waiting => (summary.state.label(), summary.updated_at),
+        OperationState::Stuck
+            if replaces_data(summary) && view.is_some_and(|view| view.reachable_voter_count() == 0) =>
+        {
+            ("Closed to clients and paused", summary.updated_at)
+        }
         OperationState::Stuck => ("Operation paused", summary.updated_at),
         _ => return "Operation in progress".to_owned(),
     };
@@ -104,6 +109,14 @@ pub(crate) fn row(pending: &PendingOperation, severity: Memo<Option<Severity>>, 
 pub(crate) fn continue_button(pending: &PendingOperation, variant: ButtonVariant) -> AnyView {
     let Some(label) = pending.button.clone() else { return ().into_any() };
     let OperationSummary { id, state, reason, .. } = pending.summary.clone();
+    let reason = if pending.summary.is_host_lock() {
+        format!(
+            "Make sure that {} has finished the work on this host. Another host may go down next.",
+            pending.summary.actor
+        )
+    } else {
+        reason
+    };
     let (task, open, is_waiting) = (RequestTask::new(), RwSignal::new(false), state == OperationState::Waiting);
     let action = if is_waiting { OperationAction::Proceed } else { OperationAction::Retry };
     let apply = task.callback(move || async move {
@@ -127,6 +140,21 @@ pub(crate) fn continue_button(pending: &PendingOperation, variant: ButtonVariant
 mod tests {
     use super::*;
     use crate::sample;
+
+    #[test]
+    fn paused_restore_is_closed_until_a_member_responds() {
+        let summary = OperationSummary {
+            kind: OperationKind::RestoreInPlace.name().into(),
+            state: OperationState::Stuck,
+            ..quorate_domain::fixtures::operation()
+        };
+        let now = summary.updated_at.plus_millis(12 * 60_000);
+        assert_eq!(
+            heading(&summary, Some(&sample::view("demo", 3, 0)), now),
+            "Closed to clients and paused for 12 min"
+        );
+        assert_eq!(heading(&summary, Some(&sample::view("demo", 3, 1)), now), "Operation paused for 12 min");
+    }
 
     #[test]
     fn closed_cluster_counts_from_the_stop_of_its_members() {

@@ -1,6 +1,6 @@
 //! Decides what a cluster's banner shows, and which step it recommends.
 
-use crate::monitoring::findings::{Finding, FindingCode, FindingStatus, Severity};
+use crate::monitoring::findings::{Finding, FindingCode, FindingStatus, Input, Severity};
 use crate::operations::{
     ClaimHolder, OperationAction, OperationDetail, OperationKind, OperationState, OperationSummary, Progress, Replaces,
 };
@@ -79,8 +79,12 @@ fn is_about(finding: &Finding, operation: &OperationSummary) -> bool {
 
 /// A fault would make the operation fail again, so its fix comes first if it may start.
 fn precedes(finding: &Finding, operation: &OperationSummary) -> bool {
-    let Some(fix) = finding.fix.as_deref().and_then(OperationKind::parse) else { return false };
     let kind = OperationKind::parse(&operation.kind);
+    let Some(fix) = finding.fix.as_deref().and_then(OperationKind::parse) else {
+        // Ending a maintenance brings no member back, so work by hand comes first too.
+        let is_down = finding.code == FindingCode::MemberDown || finding.code.policy().input == Input::Availability;
+        return is_down && kind.is_some_and(OperationKind::takes_hosts_down);
+    };
 
     // A paused restore has stopped the members itself, and a paused repair is already the fix.
     let is_own_fault = operation.state == OperationState::Stuck
@@ -151,6 +155,17 @@ mod tests {
             };
             assert_eq!(Banner::new(&findings, Some(&lock), false), expected);
             assert_eq!(Banner::new(&findings, None, false).rows, [row(&findings[0])]);
+        }
+    }
+
+    #[test]
+    fn failure_without_a_fix_precedes_a_lock() {
+        for state in [S::Waiting, S::Running, S::Stuck] {
+            for (code, position) in [(C::NoQuorum, 0), (C::MemberDown, 0), (C::NoBackup, 1)] {
+                let findings = [warning(code, "a", None)];
+                let banner = Banner::new(&findings, Some(&operation(K::MaintainHost, state)), true);
+                assert_eq!(banner.rows[position], row(&findings[0]), "{state:?} {code:?}");
+            }
         }
     }
 
