@@ -170,7 +170,7 @@ fn dead_member_check(member: &ClusterMember, judged: Option<&MemberVerdict>, cor
         (false, Ok(())) => (
             Verdict::Warn,
             "member is unreachable, but its host is reachable".to_owned(),
-            "Try to start etcd on the host first. This plan stops it permanently and moves its data aside",
+            "Read its finding first, because a start may be enough. This plan stops it and moves its data aside",
         ),
         (false, Err(_)) if judged.state == VerdictState::Lost => (Verdict::Pass, judged.message(), ""),
         (false, Err(reason)) => (
