@@ -367,7 +367,7 @@ async fn soak_shared_host_is_checked_and_locked_in_every_cluster() {
     cluster.host_call(&ctl, 0, "begin --wait", 0).await;
     app.wait_for(&format!("/clusters/{events}"), |view| view["members"].to_string().contains("maintenance")).await;
     let restart = format!("restart events --yes --set members=[\"node{}\"]", cluster.host(2).number);
-    assert_contains_all(&ctl.run(3, &restart).await.1, &["has locked"]);
+    assert_contains_all(&ctl.run(3, &restart).await.1, &["has locked", "for maintenance"]);
     cluster.host_call(&ctl, 0, "end", 0).await;
 
     for id in [&cluster.id, &events] {

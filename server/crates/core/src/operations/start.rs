@@ -106,6 +106,14 @@ impl Operations {
     ) -> Result<Option<Vec<(OperationRow, Takeover)>>, CoreError> {
         let superseded = self.superseded_operations(plan).await?;
         if let Some(holder) = self.conflicting_operation(plan, &superseded).await? {
+            if let Some(lock) = self.store.operation_summary(&holder).await?.filter(|summary| summary.is_host_lock())
+                && let Some(id) = &lock.maintained_host
+                && let Some(host) = self.store.host(id).await?
+            {
+                let title = format!("{} has locked {} for maintenance (operation {holder})", lock.actor, host.name);
+                let advice = "Only repairs can run until the lock's owner or an admin ends the maintenance.";
+                return Err(Problem::new(ProblemKind::Conflict, title).with_detail(advice).into());
+            }
             return Err(locked_error(&holder, "the cluster name or a required host"));
         }
         if !matches_review {
