@@ -77,6 +77,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     await page.getByText(/^\d+ more warnings?$/).click();
     for (const host of lost) await expect(page.getByText(`Host not fenced: ${host.name}`)).toBeVisible();
     await expect(page.getByRole("link", { name: "Fence the host…" })).toHaveCount(lost.length);
+    await page.getByText(/^\d+ planned events?$/).first().click();
     await expect(page.getByText("Quorum restored: 1 of 1 voters").first()).toBeVisible();
     await shotsWideAndNarrow(page, "not-fenced");
     // Whoever looks elsewhere is told, too.
