@@ -140,4 +140,7 @@ test("a distant host shows its wrong clock and the progress of a transfer @soak"
 
   lab(["heal", number]);
   await expectOutcome(page.getByText("Clients are shut out"), 180_000);
+  await page.getByRole("button", { name: "Open to clients" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
 });
