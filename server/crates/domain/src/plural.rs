@@ -34,6 +34,11 @@ pub fn format_count(value: u64) -> String {
     if value < 1000 { value.to_string() } else { format!("{},{:03}", format_count(value / 1000), value % 1000) }
 }
 
+/// Like [`pluralize`], with thousands separators.
+pub fn pluralize_grouped(n: u64, noun: &str) -> String {
+    format!("{} {noun}{}", format_count(n), if n == 1 { "" } else { "s" })
+}
+
 /// Formats a list such as "a, b and c".
 pub fn join_with_and(names: &[String]) -> String {
     match names {
@@ -49,6 +54,7 @@ mod tests {
     #[test]
     fn uses_the_singular_for_a_count_of_one() {
         assert_eq!([0, 1, 2].map(|n| pluralize(n, "key")), ["0 keys", "1 key", "2 keys"]);
+        assert_eq!([1, 1001].map(|n| pluralize_grouped(n, "write")), ["1 write", "1,001 writes"]);
         assert_eq!([1, 3].map(all_members_stop_text), ["The only member stops", "All 3 members stop"]);
     }
 }

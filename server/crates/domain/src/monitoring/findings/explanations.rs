@@ -8,7 +8,7 @@ use crate::json_u64::JsonU64;
 use crate::monitoring::activity::{Activity, SpaceUse};
 use crate::monitoring::diagnosis::{CauseKind, Tuning};
 use crate::operations::membership::ClusterSettings;
-use crate::plural::{format_bytes, format_count, join_with_and};
+use crate::plural::{format_bytes, join_with_and, pluralize_grouped};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -156,8 +156,8 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
         finding.add_sentence(&format!("Current keys need only about {live}; the rest is history and free pages."));
         if let Some((prefix, writes)) = &space.most_written {
             let prefix = finding.quote(prefix);
-            finding
-                .add_sentence(&format!("The most written prefix is {prefix}, with {} writes.", format_count(*writes)));
+            let writes = pluralize_grouped(*writes, "write");
+            finding.add_sentence(&format!("The most written prefix is {prefix}, with {writes}."));
         }
     }
     if let Some(writes) = last_writes.as_ref().filter(|_| finding.code == Code::NoSpace) {
