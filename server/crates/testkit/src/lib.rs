@@ -11,4 +11,5 @@ pub mod oidc_provider;
 pub mod pki;
 #[cfg(feature = "s3")]
 pub mod s3;
+pub mod tcp;
 pub mod until;

@@ -2,6 +2,7 @@
 //! number of bytes.
 
 use crate::pki::PemPair;
+use crate::tcp::Listener;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper::{Method, Request, Response, StatusCode};
@@ -15,9 +16,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
@@ -78,7 +78,7 @@ pub struct Server {
     requests: Arc<Mutex<Vec<(Method, String)>>>,
     deletes: watch::Sender<Deletes>,
     archived: watch::Sender<Vec<String>>,
-    task: JoinHandle<()>,
+    _listener: Listener,
 }
 
 impl Server {
@@ -128,25 +128,22 @@ impl Server {
                 Ok(response)
             }
         });
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("its address");
-        let task = tokio::spawn(async move {
-            while let Ok((socket, _)) = listener.accept().await {
-                let (service, tls) = (service.clone(), tls.clone());
-                tokio::spawn(async move {
-                    let http = Builder::new(TokioExecutor::new());
-                    // A client that disconnects is not a server error.
-                    let _ = match tls {
-                        None => http.serve_connection(TokioIo::new(socket), service).await,
-                        Some(tls) => {
-                            let Ok(socket) = tls.accept(socket).await else { return };
-                            http.serve_connection(TokioIo::new(socket), service).await
-                        }
-                    };
-                });
+        let serve = move |socket: TcpStream| {
+            let (service, tls) = (service.clone(), tls.clone());
+            async move {
+                let http = Builder::new(TokioExecutor::new());
+                // A client that disconnects is not a server error.
+                let _ = match tls {
+                    None => http.serve_connection(TokioIo::new(socket), service).await,
+                    Some(tls) => {
+                        let Ok(socket) = tls.accept(socket).await else { return };
+                        http.serve_connection(TokioIo::new(socket), service).await
+                    }
+                };
             }
-        });
-        Self { address, root, requests, deletes, archived, task }
+        };
+        let listener = Listener::start("127.0.0.1:0", serve).await;
+        Self { address: listener.address, root, requests, deletes, archived, _listener: listener }
     }
 
     /// The methods of all requests so far for objects whose name ends in `suffix`.
@@ -180,17 +177,11 @@ fn file_names(path: &std::path::Path) -> Vec<String> {
     entries.map(|file| file.expect("a file").file_name().to_string_lossy().into_owned()).collect()
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 /// A TCP proxy that forwards a given number of client bytes and then cuts its connections.
 pub struct DisconnectingProxy {
     pub address: SocketAddr,
     remaining_bytes: Arc<AtomicI64>,
-    task: JoinHandle<()>,
+    _listener: Listener,
 }
 
 impl DisconnectingProxy {
@@ -202,18 +193,10 @@ impl DisconnectingProxy {
 
     /// Like [`Self::start`], on a given address, such as that of an earlier proxy.
     pub async fn start_at(address: SocketAddr, server: SocketAddr, bytes: i64, recovers: bool) -> Self {
-        let listener = TcpListener::bind(address).await.expect("a port");
-        let address = listener.local_addr().expect("its address");
         let remaining_bytes = Arc::new(AtomicI64::new(bytes));
         let counter = Arc::clone(&remaining_bytes);
-        let task = tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                if counter.load(Ordering::SeqCst) > 0 || recovers {
-                    tokio::spawn(forward(client, server, Arc::clone(&counter), recovers));
-                }
-            }
-        });
-        Self { address, remaining_bytes, task }
+        let listener = Listener::start(address, move |client| forward(client, server, counter.clone(), recovers)).await;
+        Self { address: listener.address, remaining_bytes, _listener: listener }
     }
 
     /// Whether the byte limit was reached.
@@ -222,14 +205,11 @@ impl DisconnectingProxy {
     }
 }
 
-impl Drop for DisconnectingProxy {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 /// Forwards one connection in both directions until it closes or is cut.
 async fn forward(client: TcpStream, server: SocketAddr, remaining_bytes: Arc<AtomicI64>, recovers: bool) {
+    if !recovers && remaining_bytes.load(Ordering::SeqCst) <= 0 {
+        return;
+    }
     let Ok(server) = TcpStream::connect(server).await else { return };
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();

@@ -2,8 +2,9 @@
 //! while the archive is downloaded.
 
 use quorate_testkit::lab::Lab;
+use quorate_testkit::tcp::Listener;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 /// The fault to inject into the archive download.
@@ -19,25 +20,21 @@ pub(super) enum Fault {
     Hang,
 }
 
-/// A running mirror, which stops when the test ends.
+/// A running mirror, which stops when it is dropped.
 pub(super) struct Mirror {
     url: String,
     fault: watch::Sender<Fault>,
+    _listener: Listener,
 }
 
 impl Mirror {
     /// Starts a proxy for the lab's own mirror.
     pub(super) async fn start(lab: &Lab, fault: Fault) -> Self {
-        let listener = TcpListener::bind((lab.console_address(), 0)).await.expect("port on the lab's bridge");
-        let url = format!("http://{}", listener.local_addr().expect("address"));
         let (fault, receiver) = watch::channel(fault);
         let upstream = lab.mirror();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve_request(stream, upstream.clone(), receiver.clone()));
-            }
-        });
-        Self { url, fault }
+        let serve = move |stream| serve_request(stream, upstream.clone(), receiver.clone());
+        let listener = Listener::start((lab.console_address(), 0), serve).await;
+        Self { url: format!("http://{}", listener.address), fault, _listener: listener }
     }
 
     /// The base of the download URL.

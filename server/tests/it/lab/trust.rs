@@ -6,12 +6,11 @@ use quorate_testkit::app::{App, text};
 use quorate_testkit::host_ca::HostCa;
 use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::tcp::{Listener, pipe};
 use quorate_testkit::until::until_some;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::time::Duration;
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -136,53 +135,36 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     }
 }
 
-/// A local TCP proxy to a host's sshd. While the gate is closed, new connections wait.
-struct GatedProxy {
-    port: u16,
-    open: watch::Sender<bool>,
-    /// The number of connections accepted so far.
-    connections: watch::Sender<u32>,
-}
-
-impl GatedProxy {
-    async fn in_front_of(host: &LabHost) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-        let (port, sshd_address) = (listener.local_addr().expect("bound").port(), format!("{}:22", host.address));
-        let (open, is_open) = watch::channel(true);
-        let connections = watch::Sender::new(0);
-        let counter = connections.clone();
-        tokio::spawn(async move {
-            while let Ok((mut stream, _)) = listener.accept().await {
-                counter.send_modify(|connections| *connections += 1);
-                let (mut is_open, sshd_address) = (is_open.clone(), sshd_address.clone());
-                tokio::spawn(async move {
-                    is_open.wait_for(|open| *open).await.expect("gate");
-                    let mut sshd = TcpStream::connect(sshd_address).await.expect("sshd");
-                    let _ = copy_bidirectional(&mut stream, &mut sshd).await;
-                });
-            }
-        });
-        Self { port, open, connections }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn host_key_trusted_during_a_key_scan_stays_trusted_after_the_scan() {
     let LabEnv { _dir, lab, app, .. } = LabEnv::with_unregistered_hosts(1).await;
-    let gate = GatedProxy::in_front_of(&lab.hosts()[0]).await;
-    let target = format!("{}@127.0.0.1:{}", logins::SUDO, gate.port);
+
+    // A proxy to the host's sshd. While the gate is closed, new connections wait.
+    let ((gate, is_open), (accepted, mut connections)) = (watch::channel(true), watch::channel(()));
+    let sshd = format!("{}:22", lab.hosts()[0].address);
+    let serve = move |client| {
+        accepted.send_replace(());
+        let (mut is_open, sshd) = (is_open.clone(), sshd.clone());
+        async move {
+            is_open.wait_for(|open| *open).await.expect("gate");
+            pipe(client, sshd).await;
+        }
+    };
+    let proxy = Listener::start("127.0.0.1:0", serve).await;
+
+    let target = format!("{}@{}", logins::SUDO, proxy.address);
     let rows = app.post("/hosts", json!({"hosts": [{"target": target, "name": "gated"}]})).await;
     let id = text(&rows[0]["id"]);
     let offered = app.offered_fingerprints(&id).await;
 
-    gate.open.send_replace(false);
-    let mut connections = gate.connections.subscribe();
+    gate.send_replace(false);
+    connections.mark_unchanged();
     let keys_path = format!("/hosts/{id}/keys");
     let scan = app.try_post(&keys_path, json!({}));
     let grant_trust = async {
         connections.changed().await.expect("gate");
         app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
-        gate.open.send_replace(true);
+        gate.send_replace(true);
     };
     let ((status, row), ()) = tokio::join!(scan, grant_trust);
     assert_eq!((status, &row["trust"]["state"]), (StatusCode::OK, &json!("trusted")), "{row}");

@@ -1,14 +1,14 @@
 //! A proxy between etcd peers, for simulating partitions without privileges. Every member advertises a port of this
 //! proxy. The `X-Server-From` header of Raft requests identifies the sender of a connection.
 
+use crate::tcp::Listener;
 use quorate_domain::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 const SENDER_HEADER: &[u8] = b"X-Server-From: ";
 
@@ -17,7 +17,7 @@ pub(super) struct PeerProxy {
     /// The peer URLs of the isolated members.
     isolated: Arc<watch::Sender<BTreeSet<String>>>,
     peer_urls: Arc<Mutex<BTreeMap<MemberId, String>>>,
-    listeners: Mutex<JoinSet<()>>,
+    listeners: Mutex<Vec<Listener>>,
 }
 
 impl PeerProxy {
@@ -44,18 +44,14 @@ impl PeerProxy {
 
     /// Opens `listen_address` in front of `upstream` and returns the peer URL to advertise.
     pub async fn listen(&self, listen_address: SocketAddr, upstream: SocketAddr) -> String {
-        let listener = TcpListener::bind(listen_address).await.expect("a loopback port");
         let url = format!("http://{listen_address}");
         let (isolated, peer_urls, to) = (self.isolated.clone(), self.peer_urls.clone(), url.clone());
-        let serve = async move {
-            let mut connections = JoinSet::new();
-            while let Ok((inbound, _)) = listener.accept().await {
-                let connection = PeerConnection { to: to.clone(), from: None, peer_urls: peer_urls.clone() };
-                connections.spawn(connection.forward(inbound, upstream, isolated.subscribe()));
-                while connections.try_join_next().is_some() {}
-            }
+        let serve = move |inbound| {
+            let connection = PeerConnection { to: to.clone(), from: None, peer_urls: peer_urls.clone() };
+            connection.forward(inbound, upstream, isolated.subscribe())
         };
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).spawn(serve);
+        let listener = Listener::start(listen_address, serve).await;
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push(listener);
         url
     }
 }

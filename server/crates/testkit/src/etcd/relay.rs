@@ -2,13 +2,13 @@
 //! connection that sends a trigger text. That connection stays open until it is cut, so that the member still applies
 //! the request.
 
+use crate::tcp::Listener;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 
 /// The start of a request to watch all keys from a revision: `key`, `range_end` and the tag of `start_revision`.
 const WATCH_ALL_KEYS: &[u8] = b"\x0a\x01\x00\x12\x01\x00\x18";
@@ -16,7 +16,7 @@ const WATCH_ALL_KEYS: &[u8] = b"\x0a\x01\x00\x12\x01\x00\x18";
 /// A TCP relay in front of a member's client port. Dropping it closes its connections.
 pub struct Relay {
     state: Arc<State>,
-    _listener: JoinSet<()>,
+    _listener: Listener,
 }
 
 #[derive(Default)]
@@ -29,17 +29,10 @@ struct State {
 
 impl Relay {
     pub(super) async fn open(address: SocketAddr, member: SocketAddr) -> Self {
-        let listener = TcpListener::bind(address).await.expect("a loopback port");
         let state = Arc::new(State::default());
-        let (shared, mut listening) = (state.clone(), JoinSet::new());
-        listening.spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((client, _)) = listener.accept().await {
-                connections.spawn(forward(client, member, shared.clone()));
-                while connections.try_join_next().is_some() {}
-            }
-        });
-        Self { state, _listener: listening }
+        let shared = state.clone();
+        let listener = Listener::start(address, move |client| forward(client, member, shared.clone())).await;
+        Self { state, _listener: listener }
     }
 
     /// Drops the responses on the next connection that sends `trigger`.

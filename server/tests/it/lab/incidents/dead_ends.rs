@@ -2,6 +2,7 @@
 
 use super::*;
 use quorate_testkit::etcd::ETCD_3_6;
+use quorate_testkit::tcp::{Listener, pipe};
 
 const REPLACED: Incident = Incident { layout: CURRENT_LAYOUT, has_writer: true, fix: "replace_member", ..MEMBER_DOWN };
 const ENV_LAYOUT: &str = "rpm+fast+v3.5.36";
@@ -87,16 +88,10 @@ incidents! {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_cluster_that_also_advertises_a_load_balancer_is_healthy() {
     let env = LabEnv::with_layout(CURRENT_LAYOUT, 3, 3).await;
-    let balancer = tokio::net::TcpListener::bind((env.lab.console_address(), 0)).await.unwrap();
-    let port = balancer.local_addr().unwrap().port();
     let backends: Vec<String> = env.lab.hosts().iter().map(|host| format!("{}:2379", host.address)).collect();
-    tokio::spawn(async move {
-        for backend in backends.iter().cycle() {
-            let (mut client, _) = balancer.accept().await.unwrap();
-            let Ok(mut server) = tokio::net::TcpStream::connect(backend).await else { continue };
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-        }
-    });
+    let mut backends = backends.into_iter().cycle();
+    let serve = move |client| pipe(client, backends.next().unwrap());
+    let balancer = Listener::start((env.lab.console_address(), 0), serve).await;
 
     // This URL sorts before the members' own, and leads to the first member.
     let shared = format!("http://{}:12379", env.lab.hosts()[0].address);
@@ -113,7 +108,7 @@ async fn soak_cluster_that_also_advertises_a_load_balancer_is_healthy() {
             .await;
     }
 
-    let endpoint = format!("http://{}:{port}", env.lab.console_address());
+    let endpoint = format!("http://{}", balancer.address);
     let cluster = LabCluster::adopt(env, json!({"name": "balanced", "endpoint": endpoint})).await;
     let writer = cluster.start_writer();
     cluster.wait_healthy(3).await;
