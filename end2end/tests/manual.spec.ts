@@ -6,6 +6,8 @@ test("the manual opens from the sidebar, and its links lead to sections", async 
   await logIn(page, server.logins.viewer);
   await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Manual" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "Manual" })).toBeVisible();
+  const pages = page.getByRole("main").getByRole("heading", { level: 2 });
+  await expect(pages).toContainText(["Tutorial", "Installation", "Before production", "Activity"]);
   await page.getByRole("heading", { name: "Troubleshooting", exact: true }).getByRole("link").click();
   await expect(page.getByRole("heading", { level: 1, name: "Troubleshooting" })).toBeVisible();
   await shotsWideAndNarrow(page, "manual");

@@ -20,6 +20,9 @@ use std::sync::LazyLock;
 #[folder = "../docs"]
 struct Docs;
 
+/// The pages that a new user reads first, in that order.
+const FIRST_PAGES: [&str; 3] = ["tutorial", "installation", "before-production"];
+
 /// The rendered pages by name, such as `hosts` or `internals/ssh`.
 static PAGES: LazyLock<BTreeMap<String, Page>> = LazyLock::new(|| {
     Docs::iter()
@@ -38,10 +41,11 @@ pub fn router() -> Router {
         .route(&manual::path("{*name}"), routing::get(page_or_image))
 }
 
-/// Lists every page with its sections: the tutorial first, and the internals last.
+/// Lists every page with its sections: [`FIRST_PAGES`], the others by title, and the internals last.
 async fn index() -> Html<String> {
     let mut pages: Vec<(&String, &Page)> = PAGES.iter().collect();
-    pages.sort_by_key(|(name, page)| (name.contains('/'), name.as_str() != "tutorial", page.title.to_lowercase()));
+    let rank = |name: &str| FIRST_PAGES.iter().position(|first| *first == name).unwrap_or(FIRST_PAGES.len());
+    pages.sort_by_key(|(name, page)| (name.contains('/'), rank(name), page.title.to_lowercase()));
     let mut content = String::from(r#"<h1>Manual</h1><div class="manual-index">"#);
     for (name, page) in pages {
         let (path, title) = (manual::path(name), escape(&page.title));
