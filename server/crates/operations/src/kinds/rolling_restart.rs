@@ -21,7 +21,7 @@ fn build_plan(context: &PlanningContext, params: &RestartParams) -> Result<Plan,
         context.find_member("members", *id)?;
     }
     let members = context.leader_last(|s| params.members.is_empty() || params.members.contains(&s.listed.id));
-    let subject = match params.members.len() {
+    let subject = match members.len() {
         1 => members.first().map_or_else(String::new, |member| member.name()),
         _ => format!("{} members, one at a time", members.len()),
     };
