@@ -317,6 +317,7 @@ pub struct Planner {
     pub environment: Arc<dyn Environment>,
     pub pool: HostPool,
     pub(crate) trials: crate::diagnosis::Trials,
+    pub(crate) watches: crate::quorum_probe::HostWatches,
 }
 
 impl Planner {
@@ -341,6 +342,7 @@ impl Planner {
             environment: inventory,
             pool,
             trials: Default::default(),
+            watches: Default::default(),
         }
     }
 }

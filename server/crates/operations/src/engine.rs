@@ -204,6 +204,7 @@ impl Engine {
     /// or the steps fail and pause their operations.
     pub async fn stop(&self) {
         self.0.stop.cancel();
+        self.0.planner.watches.stop();
         self.0.tasks.close();
         self.0.tasks.wait().await;
     }

@@ -8,6 +8,7 @@ use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::error::{CallError, OperationError};
 use crate::plan::Lane;
+use crate::quorum_probe::GUARD_SILENCE;
 use crate::{render, shell};
 use futures::future::BoxFuture;
 use quorate_domain::operations::StepProgress;
@@ -314,7 +315,7 @@ impl StepExecutor {
             Condition::NoQuorum { cluster, off } => {
                 return Ok(self
                     .planner
-                    .probe_quorum(cluster, off)
+                    .probe_quorum(cluster, off, GUARD_SILENCE)
                     .await
                     .majority
                     .map_or(Ok(()), |reason| Err(reason.into())));

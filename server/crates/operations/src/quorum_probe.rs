@@ -3,21 +3,29 @@
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::OperationError;
+use crate::route;
 use futures::FutureExt;
 use futures::future::{join_all, select_ok};
 use quorate_domain::clusters::quorum::quorum;
+use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
 use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply};
 use quorate_remote::{Command, RemoteError};
 use std::io::ErrorKind;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use watch::{Endpoints, Probe};
+
+mod watch;
+
+pub(crate) use watch::HostWatches;
 
 /// Allows for a lost SYN at a round trip of almost a second. Unlike a login, a TCP handshake needs only one round trip.
-pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const PLAN_SILENCE: Duration = Duration::from_secs(2);
 /// Several steps repeat the test during the outage, which makes up for a lost SYN.
-const REPEATED_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const GUARD_SILENCE: Duration = Duration::from_secs(1);
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(7);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -37,48 +45,88 @@ struct MemberResponse {
 }
 
 impl Planner {
-    /// Describes any response from the member's host, including a refusal.
-    pub(crate) async fn sign_of_life(&self, member: &MemberTarget, wait: Duration) -> Option<String> {
+    /// Describes any response from the member's host, including a refusal. Gives up when the host has been silent for
+    /// `silence`, which can have begun before this call.
+    pub(crate) async fn sign_of_life(&self, member: &MemberTarget, silence: Duration) -> Option<String> {
         let host = match &member.host {
             Some(id) => self.hosts.host(id).await.ok().flatten(),
             None => None,
         };
-        let login = async {
-            let host = host.as_ref().ok_or(())?;
-            let result = match self.connect(&host.id, &host.name).await {
-                Ok(connection) => connection.run(Command::new(["true"]).deadline(CONTACT_TIMEOUT)).await,
-                Err(OperationError::Host { source, .. }) => Err(source),
-                Err(_) => return Err(()),
-            };
-            match result {
-                Ok(_) => Ok("it accepts an SSH login".to_owned()),
-                Err(
-                    error @ (RemoteError::ConnectionRefused { .. }
-                    | RemoteError::AuthRefused { .. }
-                    | RemoteError::HostKeyChanged { .. }
-                    | RemoteError::NoShell { .. }),
-                ) => Ok(error.message_without_host(&host.name)),
-                Err(_) => Err(()),
-            }
-        };
         // Behind a jump host, the addresses can belong to other machines in the console's network.
         if host.as_ref().is_some_and(|host| host.jump.is_some()) {
-            return login.await.ok();
+            return self.clone().login_response(host).await.ok();
         }
 
         let urls = [&member.client_url, &member.peer_url].into_iter().filter_map(|url| split_url(url).ok());
-        let mut endpoints: Vec<(String, u16)> = urls.collect();
+        let mut endpoints: Endpoints = urls.collect();
+        let mut round_trip = None;
         if let Some(host) = &host {
             endpoints.iter_mut().for_each(|(address, _)| address.clone_from(&host.address));
             endpoints.push((host.address.clone(), host.port));
+            round_trip = self.handshake_duration(host).await;
         }
-        let mut attempts = vec![login.boxed()];
-        attempts.extend(endpoints.into_iter().map(|endpoint| handshake(endpoint).boxed()));
-        Some(timeout(wait, select_ok(attempts)).await.ok()?.ok()?.0)
+
+        let probe = self.host_probe(host, endpoints.clone());
+        match round_trip {
+            Some(round_trip) => self.watches.response(endpoints, probe, silence, round_trip).await,
+            // The host may be distant, so the probe needs all of the time.
+            None => timeout(silence, probe(true)).await.ok().flatten(),
+        }
+    }
+
+    /// How long the host would take to respond, including the lookup of its name.
+    async fn handshake_duration(&self, host: &HostSummary) -> Option<Duration> {
+        let (round_trip, started) = (self.pool.last_round_trip(&host.id)?, Instant::now());
+        route::is_resolvable(&host.address).await.then(|| round_trip + started.elapsed())
+    }
+
+    fn host_probe(&self, host: Option<HostSummary>, endpoints: Endpoints) -> Probe {
+        let planner = self.clone();
+        Arc::new(move |with_login: bool| {
+            let mut attempts = vec![planner.clone().login_response(host.clone().filter(|_| with_login)).boxed()];
+            attempts.extend(endpoints.iter().map(|endpoint| handshake(endpoint.clone()).boxed()));
+            select_ok(attempts).map(|result| Some(result.ok()?.0)).boxed()
+        })
+    }
+
+    async fn login_response(self, host: Option<HostSummary>) -> Result<String, ()> {
+        let host = host.ok_or(())?;
+        let result = match self.connect(&host.id, &host.name).await {
+            Ok(connection) => connection.run(Command::new(["true"]).deadline(CONTACT_TIMEOUT)).await,
+            Err(OperationError::Host { source, .. }) => Err(source),
+            Err(_) => return Err(()),
+        };
+        match result {
+            Ok(_) => Ok("it accepts an SSH login".to_owned()),
+            Err(
+                error @ (RemoteError::ConnectionRefused { .. }
+                | RemoteError::AuthRefused { .. }
+                | RemoteError::HostKeyChanged { .. }
+                | RemoteError::NoShell { .. }),
+            ) => Ok(error.message_without_host(&host.name)),
+            Err(_) => Err(()),
+        }
     }
 
     /// Probes all members of `cluster`. `declared_off` names the members that the user declared powered off or isolated.
-    pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, declared_off: &[String]) -> QuorumProbe {
+    /// They are skipped if their hosts have been silent for `silence`.
+    pub(crate) async fn probe_quorum(
+        &self,
+        cluster: &ClusterTarget,
+        declared_off: &[String],
+        silence: Duration,
+    ) -> QuorumProbe {
+        // The statuses are read after this wait. A survivor reports a lost leader for up to two election timeouts, and
+        // that status would cost a linearizable request that can only time out.
+        let unless_silent = async |member: &MemberTarget| {
+            if declared_off.contains(&member.name) {
+                Box::pin(self.sign_of_life(member, silence)).await?;
+            }
+            Some(member.clone())
+        };
+        let candidates = join_all(cluster.members.iter().map(unless_silent)).await;
+        let candidates: Vec<MemberTarget> = candidates.into_iter().flatten().collect();
+
         let contact = async |member: &MemberTarget| {
             let client = self.client(cluster, member).await.ok()?;
             let status = client.status_without_quorum(REQUEST_TIMEOUT).await;
@@ -86,12 +134,9 @@ impl Planner {
             responded.then(|| MemberResponse { member: member.clone(), client, status })
         };
         let probe = async |member: &MemberTarget| {
-            if declared_off.contains(&member.name) {
-                Box::pin(self.sign_of_life(member, REPEATED_HANDSHAKE_TIMEOUT)).await?;
-            }
             timeout(CONTACT_TIMEOUT + self.pool.distance_allowance(member.host.as_ref()), contact(member)).await.ok()
         };
-        let responses = join_all(cluster.members.iter().map(probe)).await;
+        let responses = join_all(candidates.iter().map(probe)).await;
         let mut responses: Vec<MemberResponse> = responses.into_iter().flatten().flatten().collect();
         let standalone = standalone_members(&responses).await;
         responses.retain(|response| !standalone.contains(&response.member.name));

@@ -101,6 +101,12 @@ impl HostPool {
         Ok(host)
     }
 
+    /// The last measured round trip to a host; `None` if this process has not reached it.
+    pub fn last_round_trip(&self, id: &HostId) -> Option<Duration> {
+        let hosts = self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        hosts.get(id).map(|host| host.round_trip()).filter(|round_trip| !round_trip.is_zero())
+    }
+
     /// The time that a timeout must add for a login and a tunnel to this host. It is zero unless the host is distant.
     pub fn distance_allowance(&self, id: Option<&HostId>) -> Duration {
         let hosts = self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner);

@@ -122,6 +122,37 @@ async fn soak_quorum_recovery_pauses_without_data_loss_if_the_old_majority_retur
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_quorum_recovery_pauses_if_an_isolated_majority_returns_just_before_a_guard() {
+    let fixture = LabFixture::new(3, 3).await;
+    let (lab, isolated) = (&fixture.lab, &fixture.lab.hosts()[1..]);
+    // The two members reach only each other, so they have quorum from the moment that they return.
+    for (host, peer) in isolated.iter().zip(isolated.iter().rev()) {
+        let rules = format!("type filter hook input priority 0; iif != lo ip saddr != {} drop;", peer.address);
+        lab.exec(host, &format!("nft 'table ip isolated {{ chain input {{ {rules} }}; }}'")).await;
+    }
+    until(OPERATION_TIMEOUT, "the isolated members take writes", async || {
+        lab.try_exec(&isolated[0], "etcdctl --command-timeout=2s put app/new later").await.status.success()
+    })
+    .await;
+
+    let params = json!({
+        "cluster": fixture.inventory.record().id,
+        "unfenced": isolated.iter().map(|host| HostId::from_random([host.number; 10])).collect::<Vec<_>>(),
+        "bump": {"by": "revisions", "number": "1000000"},
+    });
+    let operation = fixture.start("rescue_cluster", params).await;
+    fixture.wait_for_state(&operation, OperationState::Waiting).await;
+
+    lab.exec(&isolated[0], "nft delete table ip isolated").await;
+    fixture.apply_action(&operation, OperationAction::Proceed).await;
+    fixture.wait_for_state(&operation, OperationState::Stuck).await;
+    let reason = fixture.state(&operation).await.2;
+    assert!(reason.contains("have quorum with all committed data. Roll back"), "{reason}");
+    assert_eq!((fixture.inventory.record().members.len(), fixture.inventory.tasks().len()), (3, 0));
+    lab.exec(&isolated[1], "nft delete table ip isolated").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_quorum_recovery_from_two_of_five_members_can_be_rolled_back_or_completed() {
     let (fixture, content_before, params) = cluster_without_quorum(5, 2).await;
     let before =

@@ -7,7 +7,7 @@ use crate::diagnosis::{LOG_LINES, log_lines};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, host_of};
-use crate::quorum_probe::HANDSHAKE_TIMEOUT;
+use crate::quorum_probe::PLAN_SILENCE;
 use crate::restoring::inspect::{MemberHost, inspect_host};
 use crate::restoring::{self};
 use crate::service;
@@ -156,14 +156,14 @@ pub(super) async fn inspect_survivors(
         let is_declared_off = powered_off_names.contains(&member.name);
         async move {
             let target = MemberTarget { host: host.as_ref().map(|host| host.id.clone()), ..member.into() };
-            let sign =
-                if is_declared_off { Box::pin(planner.sign_of_life(&target, HANDSHAKE_TIMEOUT)).await } else { None };
+            let sign = if is_declared_off { Box::pin(planner.sign_of_life(&target, PLAN_SILENCE)).await } else { None };
             let inspection =
                 inspect_member(planner, member, host.as_ref(), token, is_declared_off && sign.is_none()).await;
             (target.host.zip(sign), inspection)
         }
     }));
-    let (probe, inspections) = tokio::join!(planner.probe_quorum(&target, &powered_off_names), inspections);
+    let (probe, inspections) =
+        tokio::join!(planner.probe_quorum(&target, &powered_off_names, PLAN_SILENCE), inspections);
     let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
     let (mut member_hosts, mut networks) = (Vec::new(), BTreeMap::new());
     let mut signs_of_life = BTreeMap::new();
