@@ -74,6 +74,11 @@ pub fn copy_for_restore(path: &str, to: &str, seconds: u32) -> Action {
     Action::from(run).unless(Condition::exists(to))
 }
 
+/// Like [`copy_for_restore`], for a temporary file on the same file system.
+pub fn link_for_restore(path: &str, to: &str) -> Action {
+    Action::from(Run::new(["ln", "-T", "--", path, to])).unless(Condition::exists(to))
+}
+
 /// A temporary single-member etcd that opens a copy of a member's data, saves a snapshot and exits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryEtcd<'a> {
@@ -154,7 +159,6 @@ impl RecoveryEtcd<'_> {
             user,
             group,
             &limit,
-            SOCKET_URL,
             self.installed_binary,
         ];
         actions.push(Run::new(run).with_timeout(self.timeout_seconds.saturating_add(60)).as_job().into());
@@ -301,21 +305,22 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn snapshot_script_uses_the_installed_etcd_if_the_unpacked_binary_cannot_be_executed() {
+    fn snapshot_script_requires_a_clean_stop_and_falls_back_to_the_installed_etcd() {
         use std::os::unix::fs::{MetadataExt, PermissionsExt};
         let dir = tempfile::tempdir().expect("a directory");
         let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
-        for name in ["room", "copy/member", "bin", "release/etcd"] {
+        for name in ["room", "copy/member/snap", "bin", "release/etcd"] {
             std::fs::create_dir_all(path(name)).expect("made");
         }
         let program = |name: &str, text: &str| {
             std::fs::write(path(name), format!("#!/bin/sh\n{text}\n")).expect("written");
             std::fs::set_permissions(path(name), std::fs::Permissions::from_mode(0o755)).expect("made executable");
         };
-        program("bin/systemctl", "exit 0");
+        program("bin/systemctl", "echo Result=timeout");
+        program("bin/journalctl", "exit 0");
         program("bin/systemd-run", "echo \"started $*\"");
         program("bin/etcd", "exit 0");
-        program("bin/etcdctl", "for last; do :; done; echo saved >\"$last\"");
+        std::fs::write(path("copy/member/snap/db"), "saved\n").expect("written");
         // A shell exits with 126 for a program on a noexec mount.
         program("release/etcd/etcd", "exit 126");
         let (release, archive) = (path("release"), path("room/etcd.tar.gz"));
@@ -324,23 +329,15 @@ pub(crate) mod tests {
         let metadata = std::fs::metadata(dir.path()).expect("metadata");
         let (scratch_dir, copy, user, group) =
             (path("room"), path("copy"), metadata.uid().to_string(), metadata.gid().to_string());
-        let output = std::process::Command::new("sh")
-            .args([
-                "-c",
-                SNAPSHOT_SCRIPT,
-                "sh",
-                "unit",
-                &scratch_dir,
-                &copy,
-                &user,
-                &group,
-                "60",
-                SOCKET_URL,
-                &path("bin/etcd"),
-            ])
-            .env("PATH", format!("{}:{}", path("bin"), std::env::var("PATH").expect("a path")))
-            .output()
-            .expect("sh runs");
+        let mut script = std::process::Command::new("sh");
+        script
+            .args(["-c", SNAPSHOT_SCRIPT, "sh", "unit", &scratch_dir, &copy, &user, &group, "60", &path("bin/etcd")])
+            .env("PATH", format!("{}:{}", path("bin"), std::env::var("PATH").expect("a path")));
+        let killed = script.output().expect("sh runs");
+        assert!(!killed.status.success() && !dir.path().join("room/saved.db").exists(), "{killed:?}");
+
+        program("bin/systemctl", "echo Result=success");
+        let output = script.output().expect("sh runs");
         let (stdout, installed) =
             (String::from_utf8_lossy(&output.stdout), format!("-- {} --config", path("bin/etcd")));
         assert!(output.status.success() && stdout.contains(&installed), "{output:?}");

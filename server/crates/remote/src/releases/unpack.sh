@@ -1,8 +1,9 @@
 #!/bin/sh
 # Writes etcd's programs from the tar archive in the input to PREFIX + name + SUFFIX. Minimal hosts have no tar.
+# With a third argument, it stops reading after the program of that name.
 # Needs: gzip dd
 unpack() (
-  prefix=$1 suffix=$2 found='' LC_ALL=C
+  prefix=$1 suffix=$2 last=${3-} found='' LC_ALL=C
   take() { dd bs=64K count="$1" iflag=count_bytes,fullblock status=none; }
   field() { printf %s "$header" | cut -b "$1" | tr -d ' '; }
 
@@ -18,6 +19,7 @@ unpack() (
     [ "$to" != /dev/null ] || continue
     [ "$(stat -c %s -- "$to")" = "$size" ] || { echo "the archive ends within $name" >&2; exit 1; }
     chmod 0755 -- "$to" || exit
+    [ "$name" != "$last" ] || exit 0
     found=yes
   done
 

@@ -255,7 +255,11 @@ impl RecoveryPlanBuilder<'_> {
         let spec: &RestoreSpec<'_> = &restore.spec;
         let database = spec.database_path();
         if restore.member_host.host.id == *host {
-            return rescue::copy_for_restore(path, &database, processing_timeout_seconds(bytes));
+            return match self.source {
+                DataSource::DatabaseAndWal { .. } => rescue::link_for_restore(path, &database),
+                // No program gets the cold copy's own file.
+                _ => rescue::copy_for_restore(path, &database, processing_timeout_seconds(bytes)),
+            };
         }
         let name = self.member_restore(host).map_or("", |from| from.member_host.host.name.as_str());
         Effect::Snapshot(SnapshotWork::CopyFromHost {

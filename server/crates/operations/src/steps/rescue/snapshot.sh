@@ -1,12 +1,13 @@
 #!/bin/sh
-# Starts a temporary etcd on a duplicate of a cold copy, and saves a snapshot. If that needs a login, it copies the
-# database file, which is equivalent.
+# Starts a temporary etcd on a duplicate of a cold copy. etcd is ready once it has applied the WAL, and a clean stop
+# commits the result. Its database file is then equivalent to a snapshot, and needs neither a copy nor a login.
 # Data disks are often mounted noexec. If the uploaded etcd cannot run, the installed etcd is used.
 # Needs: systemd-run systemctl
 set -eu
-unit=$1 scratch=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
+unit=$1 scratch=$2 from=$3 user=$4 group=$5 limit=$6 etcd=$7
 umask 077
 end() { systemctl stop "$unit.service" 2>/dev/null || :; systemctl reset-failed "$unit.service" 2>/dev/null || :; }
+fail() { journalctl --unit "$unit" --lines 25 --no-pager --output cat; exit 1; }
 end
 trap end EXIT
 cd "$scratch"
@@ -14,7 +15,7 @@ cd "$scratch"
 if command -v setpriv >/dev/null && [ "$(id -u)" = 0 ]; then
   id "$user" >/dev/null 2>&1 && setpriv --reuid="$user" --regid="$group" --init-groups test -w "$scratch" || user=0 group=0
 fi
-rm -rf -- data bin saved.db saved.db.part
+rm -rf -- data bin saved.db
 (
   mkdir -- data
   cp --reflink=auto --archive -- "$from/member" data/member
@@ -24,7 +25,8 @@ rm -rf -- data bin saved.db saved.db.part
 copying=$!
 mkdir -m 0755 -- bin
 if [ -e etcd.tar.gz ]; then
-  gzip -dc etcd.tar.gz | unpack bin/ ''
+  # gzip would report the broken pipe. The archive's checksum is already verified.
+  gzip -dc etcd.tar.gz 2>/dev/null | unpack bin/ '' etcd
   if command -v chcon >/dev/null 2>&1; then chcon -R -t bin_t bin 2>/dev/null || :; fi
   if bin/etcd --version >/dev/null 2>&1; then
     etcd=$scratch/bin/etcd
@@ -32,22 +34,23 @@ if [ -e etcd.tar.gz ]; then
     echo 'cannot execute the uploaded etcd on this disk; using the installed etcd'
   fi
 fi
-etcdctl=$(PATH=${etcd%/*}:$PATH; command -v etcdctl) || etcdctl=false
 "$etcd" --version | head -n 1
 wait "$copying"
-systemd-run --unit="$unit" --service-type=notify --collect --quiet \
+systemd-run --unit="$unit" --service-type=notify --quiet \
   --property=User="$user" --property=Group="$group" --property=WorkingDirectory="$scratch" --property=UMask=0077 \
   --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=Nice=10 \
   --property=TimeoutStartSec="$limit" --property=RuntimeMaxSec="$limit" \
-  -- "$etcd" --config-file "$scratch/etcd.conf" || { journalctl --unit "$unit" --lines 25 --no-pager --output cat; exit 1; }
-if ! ETCDCTL_API=3 timeout "$limit" "$etcdctl" --endpoints "$socket" snapshot save saved.db.part; then
-  echo 'etcdctl is missing or a snapshot requires authentication; copying the database file instead'
-  end
-  rm -f -- saved.db.part
-  cp --reflink=auto -- data/member/snap/db saved.db.part
+  -- "$etcd" --config-file "$scratch/etcd.conf" || fail
+systemctl stop "$unit.service"
+[ "$(systemctl show -p Result "$unit.service")" = Result=success ] || fail
+db=data/member/snap/db
+# bbolt preallocates 16 MiB, which would be sent to every other member. Its two meta pages have the page size and count.
+number() { od -An -t "u$1" -N "$1" -j "$2" "$db" 2>/dev/null; }
+if page=$(number 4 24) && first=$(number 8 56) && second=$(number 8 $((page + 56))); then
+  truncate -s $((page * (first > second ? first : second))) "$db"
 fi
-end
-sync saved.db.part
-mv -T -- saved.db.part saved.db
+chown -h -- "$(id -u)" "$db"
+sync "$db"
+mv -T -- "$db" saved.db
 rm -rf -- data bin etcd.tar.gz
 ls -l -- saved.db
