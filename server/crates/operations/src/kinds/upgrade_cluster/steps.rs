@@ -4,7 +4,7 @@ use super::nodes::Node;
 use super::releases::{Releases, pins, versions_to_stage};
 use crate::config::{MemberConfig, SettingChange};
 use crate::effect::{
-    Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, StartChange, VersionState, minor_version,
+    Action, ClusterTarget, ClusterUpdate, Effect, MemberCall, SnapshotWork, StartChange, VersionState, minor_version,
 };
 use crate::membership::{self, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
@@ -174,13 +174,14 @@ impl StepBuilder<'_> {
         if changes_minor {
             self.add_steps_before_minor_change(to, v2);
         }
-        for index in self.pending_member_indexes(to) {
+        let pending = self.pending_member_indexes(to);
+        for &index in &pending {
             if let Err(reason) = self.add_restart_step(index, to, v2) {
                 self.add_failed_check(index, reason);
             }
         }
         if changes_minor {
-            self.add_steps_after_minor_change(to);
+            self.add_steps_after_minor_change(to, &pending);
         }
     }
 
@@ -250,7 +251,7 @@ impl StepBuilder<'_> {
     }
 
     /// Adds the steps that follow the last member's change to the minor version of `to`.
-    fn add_steps_after_minor_change(&mut self, to: Version) {
+    fn add_steps_after_minor_change(&mut self, to: Version, restarted: &[usize]) {
         let minor = minor_version(to);
         if !self.is_upgrade {
             // etcd completes the downgrade by itself within seconds, but rejects another downgrade until then.
@@ -264,9 +265,22 @@ impl StepBuilder<'_> {
                  the snapshot returns the cluster to an earlier minor version."
             ));
         }
-        let (wait, title) =
-            (vec![self.wait_for_cluster_version(to, false)], format!("Wait for cluster version {minor}"));
-        self.add_cluster_step(format!("cluster_version_{minor}"), title, wait, Vec::new());
+        let mut actions = Vec::from_iter(self.transfer_to_raise_version(to, restarted));
+        actions.push(self.wait_for_cluster_version(to, false));
+        let title = format!("Wait for cluster version {minor}");
+        self.add_cluster_step(format!("cluster_version_{minor}"), title, actions, Vec::new());
+    }
+
+    /// A new leader updates the cluster version at once. The member that restarted last is no candidate, because writes
+    /// would wait until it has caught up.
+    fn transfer_to_raise_version(&mut self, version: Version, restarted: &[usize]) -> Option<Action> {
+        let (_, earlier) = restarted.split_last()?;
+        let mut candidates = earlier.iter().map(|&index| self.members[index].node.member);
+        let next = candidates.find(|member| membership::is_voter(member) && Some(member.listed.id) != self.leader)?;
+
+        let transfer = membership::member_call_action(&self.target, MemberCall::MoveLeader(next.member_ref()));
+        self.leader = Some(next.listed.id);
+        Some(transfer.unless(VersionState::Cluster { version, storage: false }.into_condition(&self.http_target)))
     }
 
     /// Makes the next step the point of no return, unless the plan already has a point of no return.

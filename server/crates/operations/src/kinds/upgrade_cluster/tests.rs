@@ -1,6 +1,6 @@
 use super::nodes::BinaryFacts;
 use super::*;
-use crate::effect::Effect;
+use crate::effect::{Effect, MemberCall};
 use crate::membership::sample;
 use crate::provision::ResolvedRelease;
 use crate::runbook;
@@ -60,13 +60,25 @@ fn stages_all_releases_first_and_upgrades_the_leader_last() {
         upgrade_lab2_3.5.36 upgrade_lab3_3.5.36 upgrade_lab1_3.5.36 \
         cluster_version save_members check_v2_lab1 check_v2_lab3 check_v2_lab2 \
         upgrade_lab1_3.6.17 upgrade_lab3_3.6.17 upgrade_lab2_3.6.17 cluster_version_3.6 \
-        upgrade_lab2_3.7.4 upgrade_lab3_3.7.4 upgrade_lab1_3.7.4 cluster_version_3.7 verify record clean_up";
+        upgrade_lab1_3.7.4 upgrade_lab2_3.7.4 upgrade_lab3_3.7.4 cluster_version_3.7 verify record clean_up";
     assert_eq!(keys(&plan), expected);
     assert_eq!(point_of_no_return(&plan), "cluster_version_3.6");
     let script = runbook::render(&plan);
     let script_file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&script_file, &script).expect("written");
     assert!(std::process::Command::new("bash").arg("-n").arg(script_file.path()).status().expect("bash").success());
+}
+
+#[test]
+fn new_minor_version_transfers_leadership_but_never_to_the_member_that_restarted_last() {
+    for (members, path, expected) in [(3, "3.7.4", vec!["lab3"]), (2, "3.7.4", vec![]), (3, "3.6.17", vec![])] {
+        let plan = plan_with(OperationKind::UpgradeCluster, &sample::context(members, &[]), "3.6.11", path);
+        let new_leaders = plan.effects().filter_map(|effect| match effect {
+            Effect::Member { call: MemberCall::MoveLeader(member), .. } => Some(member.name.as_str()),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(new_leaders), expected, "{}", keys(&plan));
+    }
 }
 
 #[test]
