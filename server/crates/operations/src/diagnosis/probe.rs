@@ -292,6 +292,7 @@ fn running_member(
     changed: bool,
 ) -> RunningMember {
     let mut paths: Vec<String> = named_files(config).into_iter().filter_map(|path| config.host_path(path)).collect();
+    let file_count = paths.len();
     // A container's binary changes only with its definition.
     let has_own_binary = !config.is_containerized();
     paths.extend(has_own_binary.then(|| config.outside_sandbox().binary));
@@ -309,7 +310,9 @@ fn running_member(
         settings: process.settings.clone(),
         is_3_4: probe_output.version("installed").is_some_and(|version| version.major_minor() == (3, 4)),
         differs,
-        file_changes: format!("{changes:?} {unwritable_log}"),
+        file_changes: format!("{:?} {unwritable_log}", &changes[..file_count]),
+        binary_change: changes.get(file_count).copied().flatten(),
+        is_unconfined: probe_output.has("unconfined"),
         new_mount: probe_output.all("new_mount").next().map(str::to_owned),
     }
 }

@@ -54,6 +54,8 @@ fi 2>/dev/null
 if ! impersonate 2>/dev/null; then
   say access_unknown yes
   case $sandbox:$user in dynamic:* | *:[0-9]*) ;; *) id -- "$user" >/dev/null 2>&1 || say unknown_user yes ;; esac
+elif [ "$sandbox" = none ] && [ -z "$enter" ]; then
+  say unconfined yes
 fi
 
 version() { $as_user timeout 5 "$1" --version </dev/null 2>/dev/null; }

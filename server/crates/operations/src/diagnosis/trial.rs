@@ -23,6 +23,7 @@ const REJECTED_STATUS: i32 = 3;
 const RESULTS_PER_HOST: usize = 16;
 
 /// The facts about a running member that a trial needs.
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct RunningMember {
     pub pid: u32,
     /// The known settings of the process.
@@ -31,8 +32,12 @@ pub(crate) struct RunningMember {
     pub is_3_4: bool,
     /// Whether the next start may differ from the process.
     pub differs: bool,
-    /// The change times of the binary and of the files that settings name, and the access to the log file.
+    /// The change times of the files that settings name, and the access to the log file.
     pub file_changes: String,
+    /// The change time of the installed binary.
+    pub binary_change: Option<f64>,
+    /// Whether a trial takes neither mounts nor credentials from the process.
+    pub is_unconfined: bool,
     /// A path that the unit will mount, but that the process does not see.
     pub new_mount: Option<String>,
 }
@@ -138,10 +143,15 @@ fn command(
     let uses_capnslog = running.is_3_4 && binary.is_none() && config.get("logger") != Some("zap");
     let (input, addresses) = overrides::input(config, &running.settings, running.pid, uses_capnslog)?;
 
-    let mut arguments = Vec::from(config.identity_arguments(running.pid));
+    // Without a sandbox, the trial of a staged release depends on neither the process nor the installed binary. Its
+    // result therefore stays valid across the restarts on intermediate releases.
+    let is_independent = binary.is_some() && running.is_unconfined;
+    let (pid, binary_change) = if is_independent { (0, None) } else { (running.pid, running.binary_change) };
+
+    let mut arguments = Vec::from(config.identity_arguments(pid));
     arguments.push(binary.map_or_else(|| config.outside_sandbox().binary, str::to_owned));
     arguments.extend(addresses.iter().map(ToString::to_string));
-    let digest = Sha256::digest(format!("{arguments:?}{input}{}", running.file_changes)).into();
+    let digest = Sha256::digest(format!("{arguments:?}{input}{binary_change:?}{}", running.file_changes)).into();
 
     // The settings are input, because sudo logs the arguments.
     let command = Command::new(["unshare", "--net", "/bin/sh", "-c", SCRIPT, "trial"]).args(arguments).stdin(input);
@@ -161,6 +171,35 @@ async fn run(host: &Host, config: &MemberConfig, command: Command) -> Result<Tri
         }
         status => {
             Err(output.error_text().lines().last().map_or_else(|| format!("exit status {status}"), str::to_owned))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trial_outlasts_a_restart_only_for_a_staged_release_without_a_sandbox() {
+        let config = MemberConfig::from_yaml("data-dir: /data\n");
+        let staged = Some("/staged/etcd");
+        for (binary, is_unconfined, file_changes, is_reused) in [
+            (staged, true, "", true),
+            (staged, true, "new key", false),
+            (staged, false, "", false),
+            (None, true, "", false),
+        ] {
+            let digest = |pid: u32, file_changes: &str| {
+                let (binary_change, file_changes) = (Some(f64::from(pid)), file_changes.to_owned());
+                let running =
+                    RunningMember { pid, binary_change, file_changes, is_unconfined, ..RunningMember::default() };
+                command(&config, &running, binary).unwrap().1
+            };
+            assert_eq!(
+                digest(1, "") == digest(2, file_changes),
+                is_reused,
+                "{binary:?} {is_unconfined} {file_changes}"
+            );
         }
     }
 }
