@@ -6,7 +6,7 @@ use crate::effect::{ClusterTarget, Condition, Effect, MemberCall, MemberRef, Mem
 use crate::error::CallError;
 use crate::observe::Observation;
 use crate::plan::Plan;
-use futures::future::join_all;
+use futures::future::{Either, join_all, select};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::quorum::{MembershipChange, Shutdown};
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -43,6 +43,11 @@ impl Schedules {
         }
         (shutdowns, warnings)
     }
+}
+
+/// The responding members except `stopped`.
+pub(crate) fn remaining(observation: &Observation, stopped: MemberId) -> Vec<MemberTarget> {
+    observation.targets.iter().filter(|(id, _)| **id != stopped).map(|(_, target)| target.clone()).collect()
 }
 
 struct Stop<'a> {
@@ -111,6 +116,31 @@ impl Planner {
             plan.checks.retain(|check| check.name != "quorum" || check.verdict == Verdict::Fail);
             plan.checks.extend(refusals);
         }
+    }
+
+    /// Observes the cluster, and reads the schedules of the members other than `stopped` in the same round trip. They are
+    /// returned only if exactly these members respond, so that a lost host delays nothing.
+    pub(crate) async fn observe_with_schedules(
+        &self,
+        cluster: &ClusterTarget,
+        stopped: Option<&MemberRef>,
+    ) -> Result<(Observation, Option<Schedules>), CallError> {
+        let Some(stopped) = stopped else { return Ok((self.observe(cluster).await?, None)) };
+        let mut others = cluster.members.clone();
+        others.retain(|member| member.name != stopped.name);
+
+        let first = select(Box::pin(self.observe(cluster)), Box::pin(self.shutdown_schedules(&others))).await;
+        let (observation, schedules) = match first {
+            Either::Left((observation, reading)) => (observation?, Either::Left(reading)),
+            Either::Right((schedules, observing)) => (observing.await?, Either::Right(std::future::ready(schedules))),
+        };
+
+        let is_expected = observation.find(stopped).is_some_and(|listed| {
+            let responding = remaining(&observation, listed.id);
+            responding.len() == others.len() && responding.iter().all(|member| others.contains(member))
+        });
+        let schedules = if is_expected { Some(schedules.await) } else { None };
+        Ok((observation, schedules))
     }
 
     pub(crate) async fn shutdown_schedules(&self, members: &[MemberTarget]) -> Schedules {

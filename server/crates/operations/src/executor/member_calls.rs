@@ -7,6 +7,7 @@ use super::{REPORT_INTERVAL, StepExecutor};
 use crate::effect::{ClusterTarget, LaneLocation, MemberCall, MemberRef, MemberTarget};
 use crate::error::{CallError, OperationError};
 use crate::observe::{Observation, advertised_target};
+use crate::shutdowns::{self, Schedules};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::{MemberState, MembershipChange};
@@ -30,9 +31,10 @@ impl StepExecutor {
         let started = Instant::now();
         let (mut sent, mut reported_at) = (false, None::<Instant>);
         loop {
-            let last_reason = match self.planner.observe(cluster).await {
+            let stopped = (!sent && matches!(call, MemberCall::Remove(_))).then(|| call.member());
+            let last_reason = match Box::pin(self.planner.observe_with_schedules(cluster, stopped)).await {
                 Err(reason) => reason,
-                Ok(observation) => {
+                Ok((observation, schedules)) => {
                     let all_healthy = observation.roster.members.iter().all(|member| member.healthy);
                     let to_error = if all_healthy { OperationError::Call } else { OperationError::MemberDown };
                     let Some(change) = call.change(&observation).map_err(|reason| to_error(reason.into()))? else {
@@ -45,7 +47,9 @@ impl StepExecutor {
                     if let Some(reason) = verdict.refused.filter(|_| !call.outage_accepted(&observation)) {
                         return Err(to_error(reason.into()));
                     }
-                    Box::pin(self.check_shutdowns(&observation, &change)).await.map_err(OperationError::MemberDown)?;
+                    Box::pin(self.check_shutdowns(&observation, &change, schedules))
+                        .await
+                        .map_err(OperationError::MemberDown)?;
                     if !sent {
                         self.print(location, format!("$ etcdctl {}", call.etcdctl_args()));
                         self.print(location, message);
@@ -165,7 +169,7 @@ impl StepExecutor {
 
     /// Checks that the other members keep quorum while `member` is down.
     pub(super) async fn check_can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
-        let observation = self.planner.observe(cluster).await?;
+        let (observation, schedules) = Box::pin(self.planner.observe_with_schedules(cluster, Some(member))).await?;
         let Some(listed) = observation.find(member) else { return Ok(()) };
 
         let change = MembershipChange::Restart(listed.id);
@@ -175,16 +179,23 @@ impl StepExecutor {
                 let notes: Vec<String> = unhealthy.map(|other| format!("; {} is not healthy", other.name)).collect();
                 Err(format!("{}{}", reason.trim_end_matches('.'), notes.concat()).into())
             }
-            None => Box::pin(self.check_shutdowns(&observation, &change)).await,
+            None => Box::pin(self.check_shutdowns(&observation, &change, schedules)).await,
         }
     }
 
-    async fn check_shutdowns(&self, observation: &Observation, change: &MembershipChange) -> Result<(), CallError> {
+    async fn check_shutdowns(
+        &self,
+        observation: &Observation,
+        change: &MembershipChange,
+        schedules: Option<Schedules>,
+    ) -> Result<(), CallError> {
         let Some(stopped) = change.stopped_member() else { return Ok(()) };
-        let others: Vec<MemberTarget> =
-            observation.targets.iter().filter(|(id, _)| **id != stopped).map(|(_, target)| target.clone()).collect();
+        let schedules = match schedules {
+            Some(schedules) => schedules,
+            None => self.planner.shutdown_schedules(&shutdowns::remaining(observation, stopped)).await,
+        };
 
-        let (shutdowns, warnings) = self.planner.shutdown_schedules(&others).await.of_responding(observation);
+        let (shutdowns, warnings) = schedules.of_responding(observation);
         warnings.into_iter().for_each(|warning| self.print(&LaneLocation::Console, warning));
         observation.roster.shutdown_refusal(change, &shutdowns).map_or(Ok(()), |reason| Err(reason.into()))
     }
