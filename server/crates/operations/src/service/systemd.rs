@@ -132,11 +132,13 @@ impl ServiceManager for Systemd {
 
     fn enable_and_start(&self, was_enabled: bool) -> ReversibleActions {
         let stop = if was_enabled { self.systemctl(&["stop"]) } else { self.retire_command() };
+        let script = r#"[ "$(systemctl show --property=UnitFileState --value "$1")" = enabled ]"#;
         ReversibleActions {
             actions: vec![
                 self.reset_failure(),
-                // Without the reload, `systemctl show` can keep reporting the unit as disabled.
-                self.systemctl(&["enable"]).into(),
+                self.systemctl(&["enable", "--no-reload"]).into(),
+                // A reload is slow, and is needed only if systemd has cached the unit as disabled.
+                daemon_reload().unless(Condition::succeeds(["/bin/sh", "-c", script, "sh", &self.unit])),
                 self.systemctl(&["start", "--no-block"]).into(),
             ],
             // A failed stop must end the rollback, so that `member/` is not moved under a running etcd.
