@@ -17,7 +17,7 @@ pub(crate) const CLOCK_ADVICE: &str = "Synchronize the clocks of the console and
 
 /// The time on `host`; `None` if `date` prints something else.
 pub(crate) async fn host_time(host: &Host) -> Result<Option<Timestamp>, RemoteError> {
-    let output = host.run(Command::new(["date", "+%s"]).deadline(DEADLINE)).await?;
+    let output = host.run(Command::new(["date", "+%s"]).any_user().deadline(DEADLINE)).await?;
     let seconds = output.text().trim().parse::<i64>().ok();
     Ok(seconds.map(|seconds| Timestamp(seconds.saturating_mul(1000))))
 }
