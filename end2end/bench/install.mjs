@@ -1,11 +1,12 @@
 // install: from "Run" to done for three fresh hosts, with and without TLS, against a parallel shell script on the same hosts.
 
 import { spawnSync } from "node:child_process";
-import { median, report, withConsole } from "../lib/bench.mjs";
+import { report, withConsole } from "../lib/bench.mjs";
 import { TOP } from "../lib/console.mjs";
 import { addressOf, lab } from "../lib/lab.mjs";
+import { alternate, comparison } from "../lib/rounds.mjs";
 
-const ROUNDS = Number(process.env.ROUNDS ?? 5);
+const ROUNDS = Number(process.env.ROUNDS ?? 9);
 const NUMBERS = [1, 2, 3];
 
 /** One install by the console: seconds from the start it recorded to the end it recorded. */
@@ -31,17 +32,8 @@ function byScript(scheme, sync) {
 
 const rows = [];
 for (const [scheme, name] of [["http", "install of 3 members"], ["https", "install of 3 members with mutual TLS"]]) {
-  const ours = [], script = [], synced = [];
-  for (let round = 1; round <= ROUNDS; round += 1) {
-    ours.push(await byConsole(scheme));
-    script.push(byScript(scheme, ""));
-    synced.push(byScript(scheme, "1"));
-    console.log(`install: ${scheme}, round ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s, script ${script.at(-1).toFixed(2)} s`);
-  }
-  rows.push({
-    name, unit: "s", value: median(ours), samples: ROUNDS,
-    baseline_name: "parallel shell script", baseline: median(script), ratio_goal: 1.0,
-  });
-  rows.push({ ...rows.at(-1), baseline_name: "script with syncs", baseline: median(synced) });
+  const baselines = { "parallel shell script": () => byScript(scheme, ""), "script with syncs": () => byScript(scheme, "1") };
+  const samples = await alternate(`install, ${scheme}`, ROUNDS, { console: () => byConsole(scheme), ...baselines });
+  rows.push(...Object.keys(baselines).map((baseline) => ({ name, ...comparison(samples, baseline), ratio_goal: 1.0 })));
 }
 report("install", rows);

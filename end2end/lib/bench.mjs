@@ -38,7 +38,7 @@ export async function withConsole(numbers, use) {
 }
 
 /**
- * Completes rows of `{name, unit, value, samples, goal?, baseline_name?, baseline?, ratio_goal?}` with ratio, ok and machine,
+ * Completes rows of `{name, unit, value, samples, goal?, baseline_name?, baseline?, ratio_goal?, ranges?}` with ratio, ok and machine,
  * prints and saves them. The process fails when a goal is missed.
  */
 export function report(bench, rows) {
@@ -57,6 +57,7 @@ export function report(bench, rows) {
       row.name.padEnd(58), `${number(row.value)} ${row.unit}`.padStart(10), number(row.goal).padStart(10), number(row.baseline).padStart(10),
       number(row.ratio).padStart(7), number(row.ratio_goal).padStart(7), row.ok ? "  yes" : "  NO",
     ].join(""));
+    if (row.ranges) console.log(`  range: ${Object.entries(row.ranges).map(([name, ends]) => `${name} ${ends.map(number).join(" to ")}`).join(", ")}`);
   }
   mkdirSync(`${TOP}target/bench`, { recursive: true });
   writeFileSync(`${TOP}target/bench/${bench}.json`, `${JSON.stringify(done, null, 2)}\n`);
