@@ -233,7 +233,7 @@ test("after the checklist, a second cluster and its restore store only encrypted
 });
 
 test("the recovery sheet brings back a console that runs from the .deb @soak", async ({ page, wipedHosts: [host, member] }) => {
-  if (!process.env.QUORATE_DIST) execFileSync(`${TOP}server/package/package.sh`, [BINARY, scratch]);
+  if (!process.env.QUORATE_DIST) execFileSync("env", ["PACKAGE_GZIP_LEVEL=1", `${TOP}server/package/package.sh`, BINARY, scratch]);
   const packages = process.env.QUORATE_DIST ?? scratch;
   const sh = (script: string, input?: Buffer): string =>
     onHost(host.number, `set -e; cd /root; unset TMPDIR; export PATH=/usr/sbin:/usr/bin:/opt/lab/bin; ${script}`, input).trim();

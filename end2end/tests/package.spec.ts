@@ -28,7 +28,7 @@ test.use({ ignoreHTTPSErrors: true });
 test.beforeAll(() => {
   directory = mkdtempSync(`${tmpdir()}/quorate-package-`);
   if (process.env.QUORATE_DIST) cpSync(process.env.QUORATE_DIST, directory, { recursive: true });
-  else execFileSync(`${TOP}server/package/package.sh`, [BINARY, directory]);
+  else execFileSync("env", ["PACKAGE_GZIP_LEVEL=1", `${TOP}server/package/package.sh`, BINARY, directory]);
 });
 test.afterAll(() => rmSync(directory, { recursive: true, force: true }));
 

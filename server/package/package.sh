@@ -33,8 +33,12 @@ gzip -9n files/man1/*.1
 "$binary" unit >files/quorate.service
 sed 's|/usr/local/bin|/usr/bin|' files/quorate.service >packaged.service
 
+# Tests lower the level, because their binary is many times larger than a release.
+level=${PACKAGE_GZIP_LEVEL:-}
+[[ -z $level ]] || printf '%s: { compression: "gzip:%s" }\n' deb "$level" rpm "$level" >>nfpm.yaml
+
 name=quorate-$VERSION-linux-$ARCH
-tar --sort=name --owner=0 --group=0 --numeric-owner --transform "s/^files/$name/" -czf "packages/$name.tar.gz" files
+tar --sort=name --owner=0 --group=0 --numeric-owner --transform "s/^files/$name/" -cf - files | gzip ${level:+"-$level"} >"packages/$name.tar.gz"
 for format in deb rpm; do nfpm package --packager $format --target packages >/dev/null; done
 cd packages
 sha256sum quorate* >SHA256SUMS
