@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|deny|mutants|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|actionlint|deny|mutants|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -10,6 +10,27 @@ install_nextest() {
     return
   fi
   CARGO_PROFILE_DEV_DEBUG=false env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_BUILD_BUILD_DIR cargo install --locked --quiet --debug --root "$TOOLS" cargo-nextest
+}
+
+# In a prefix of its own, because `micromamba create` replaces the contents of a prefix.
+install_actionlint() {
+  local prefix=$TOOLS-actionlint version=1.7.12 arch sha256 url
+  say "installing actionlint"
+  rm -rf "$prefix" # micromamba refuses the remains of an interrupted installation
+  if have micromamba && micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "actionlint=$version"; then
+    return
+  fi
+
+  case $(uname -m) in
+    x86_64) arch=amd64 sha256=8aca8db96f1b94770f1b0d72b6dddcb1ebb8123cb3712530b08cc387b349a3d8 ;;
+    aarch64) arch=arm64 sha256=325e971b6ba9bfa504672e29be93c24981eeb1c07576d730e9f7c8805afff0c6 ;;
+    *) die "cannot install actionlint on $(uname -m); put actionlint $version in PATH" ;;
+  esac
+  url=https://github.com/rhysd/actionlint/releases/download/v$version/actionlint_${version}_linux_$arch.tar.gz
+  mkdir -p "$prefix/bin"
+  curl -fsSL --connect-timeout 30 -o "$prefix/archive" "$url" || die "cannot download $url; install micromamba, or put actionlint in PATH"
+  sha256sum --status -c <<<"$sha256  $prefix/archive" || die "$url does not match its pinned checksum"
+  tar -C "$prefix/bin" --no-same-owner -xzf "$prefix/archive" actionlint
 }
 
 install_mutants() {
@@ -83,6 +104,7 @@ lab_layer() {
 for tool in "$@"; do
   case $tool in
     nextest) have cargo-nextest || install_nextest ;;
+    actionlint) have actionlint || install_actionlint ;;
     deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
     mutants) have cargo-mutants || install_mutants ;;
     nfpm) have nfpm || install_nfpm ;;
