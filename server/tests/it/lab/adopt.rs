@@ -57,7 +57,7 @@ async fn cluster_adopted_from_a_host_supports_member_operations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_with_tls_and_auth_is_adopted_and_managed_when_member_config_layouts_differ() {
+async fn soak_cluster_with_tls_and_auth_is_adopted_and_managed_when_member_config_layouts_differ() {
     let unmanaged = UnmanagedCluster::new([Layout::Standard, Layout::OtherUnit, Layout::EnvironmentFile]).await;
     let (app, hosts) = (&unmanaged.env.app, unmanaged.env.lab.hosts());
     let store_credentials = async |body: Value| text(&app.post("/credentials", body).await["id"]);

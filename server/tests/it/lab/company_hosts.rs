@@ -31,7 +31,7 @@ async fn hardened_hosts_env() -> LabEnv {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn install_restore_and_ssh_key_rotation_work_on_hardened_hosts() {
+async fn soak_install_restore_and_ssh_key_rotation_work_on_hardened_hosts() {
     let env = hardened_hosts_env().await;
     let params = env.install_params_with(&json!({"reach": "ssh"}));
     let cluster = LabCluster::install(env, 2, params).await;

@@ -32,7 +32,7 @@ async fn assert_keys_and_snapshots_work(cluster: &LabCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_are_managed_via_ssh_if_the_console_cannot_resolve_their_host_names() {
+async fn soak_members_are_managed_via_ssh_if_the_console_cannot_resolve_their_host_names() {
     let env = LabEnv::with_layout("host-names", 3, 3).await;
     let hosts = env.lab.hosts().to_vec();
     // Debian maps the host name to 127.0.1.1 by default. The SSH tunnel must not connect to that address.

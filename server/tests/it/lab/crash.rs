@@ -8,7 +8,7 @@ use quorate_testkit::until::until;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn install_survives_sigkill_in_every_step() {
+async fn soak_install_survives_sigkill_in_every_step() {
     let mut env = LabEnv::new(3).await;
     let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
     let operation = env.app.start_operation("install_cluster", plan["params"].clone()).await;

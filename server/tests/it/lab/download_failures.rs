@@ -18,7 +18,7 @@ async fn assert_paused(env: &LabEnv, paused: &Value, expected: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn corrupt_missing_or_truncated_archive_pauses_the_install_until_fixed() {
+async fn soak_corrupt_missing_or_truncated_archive_pauses_the_install_until_fixed() {
     let env = LabEnv::new(1).await;
     let faults =
         [(Fault::WrongContent, "checksum"), (Fault::NotFound, "404"), (Fault::Truncated, "transfer closed with")];

@@ -85,7 +85,7 @@ macro_rules! incidents {
 use incidents;
 
 incidents! {
-    force_new_cluster_is_removed_before_any_restart: Incident {
+    soak_force_new_cluster_is_removed_before_any_restart: Incident {
         fault: "echo 'force-new-cluster: true' >>$conf",
         evidence: "force-new-cluster is set in /etc/etcd/etcd.conf.yaml",
         ..UNSAFE_RESTART
@@ -95,7 +95,7 @@ incidents! {
         evidence: "/member is owned by root",
         ..MEMBER_DOWN
     };
-    member_restored_as_its_own_cluster_is_replaced: Incident {
+    soak_member_restored_as_its_own_cluster_is_replaced: Incident {
         fault: "/root/client/etcdctl snapshot save /tmp/db; systemctl stop etcd; mv $data/member /tmp/old
                 etcdutl snapshot restore /tmp/db --data-dir /tmp/new; mv /tmp/new/member $data; chown -R etcd: $data; restart",
         code: "split_cluster",

@@ -6,7 +6,7 @@ use quorate_testkit::json::{ValueExt, failed_checks};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn missing_program_fails_the_plan_and_raises_a_finding() {
+async fn soak_missing_program_fails_the_plan_and_raises_a_finding() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let params = cluster.prepare_restore().await;
 

@@ -99,7 +99,7 @@ async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn v2_store_keys_are_flagged_on_snapshots_and_in_plans() {
+async fn soak_v2_store_keys_are_flagged_on_snapshots_and_in_plans() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let (app, host) = (&cluster.env.app, cluster.host(0));
     let enable = "echo 'enable-v2: true' >>/etc/etcd/etcd.conf && systemctl restart etcd \

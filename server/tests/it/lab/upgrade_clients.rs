@@ -34,7 +34,7 @@ async fn assert_all_run_version(cluster: &LabCluster, members: usize, version: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn v2_key_blocks_the_upgrade_until_it_is_deleted() {
+async fn soak_v2_key_blocks_the_upgrade_until_it_is_deleted() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let flags = json!({"enable-v2": "true", "experimental-corrupt-check-time": "1h", "heartbeat-interval": "20", "election-timeout": "200"});
     cluster.run("edit_settings", edit_flags_params(&cluster, flags)).await;

@@ -48,7 +48,7 @@ const BASE: Incident = Incident {
 };
 
 incidents! {
-    connection_leak: Incident {
+    soak_connection_leak: Incident {
         setup: "drop_in LimitNOFILE=1024",
         on_follower: "job culprit 'for i in {1..1100}; do exec {fd}<>/dev/tcp/{leader}/2379; done; exec sleep 999'",
         code: "connection_leak",

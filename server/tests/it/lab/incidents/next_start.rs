@@ -71,7 +71,7 @@ fn assert_mentions(message: &str, parts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setting_that_etcd_rejects_blocks_a_restart_until_a_settings_change_corrects_it() {
+async fn soak_setting_that_etcd_rejects_blocks_a_restart_until_a_settings_change_corrects_it() {
     let cluster = LabCluster::adopted(TLS_LAYOUT, 1, 1).await;
     let recorder = r#"echo "$*" | grep -c MARKED >>/root/trials; exec /usr/bin/unshare "$@""#;
     cluster.env.lab.fake_program(cluster.host(0), "unshare", recorder).await;
