@@ -125,7 +125,7 @@ impl CrashFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_deletion_and_import_resume_after_a_console_crash() {
+async fn soak_key_deletion_and_import_resume_after_a_console_crash() {
     let mut fixture = CrashFixture::new().await;
     fixture.create_keys("/app/", 1, "value ").await;
     fixture.create_keys("/apple/", KEY_COUNT, "stays ").await;

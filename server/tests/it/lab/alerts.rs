@@ -30,7 +30,7 @@ pub(super) async fn finding(cluster: &LabCluster, code: &str) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_quorum_alert_fires_and_resolves_once_despite_a_console_crash() {
+async fn soak_no_quorum_alert_fires_and_resolves_once_despite_a_console_crash() {
     let mut cluster = LabCluster::with_members(3).await;
     let receiver = add_webhook(&cluster).await;
     let (lab, app) = (&cluster.env.lab, &mut cluster.env.app);

@@ -83,7 +83,7 @@ fn step_index(plan: &Value, key: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn install_rollback_leaves_only_data_directories_on_fresh_hosts() {
+async fn soak_install_rollback_leaves_only_data_directories_on_fresh_hosts() {
     let env = LabEnv::new(2).await;
     let mut cluster_tokens = Vec::new();
     for host in env.lab.hosts() {

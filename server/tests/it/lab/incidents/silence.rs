@@ -26,7 +26,7 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_that_only_the_console_cannot_reach_is_working() {
+async fn soak_member_that_only_the_console_cannot_reach_is_working() {
     let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
     let writer = cluster.start_writer();
     cluster.cut_from_console(2).await;
