@@ -35,8 +35,14 @@ lint() {
   end2end/setup/lint-manifests.sh
 }
 
+# Each new HTTPS client parses the system's CAs, which is slow in a debug build. Debian's directory repeats the bundle three times.
+with_ca_bundle() {
+  local bundle=${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}
+  if [[ -f $bundle ]]; then env -u SSL_CERT_DIR SSL_CERT_FILE="$bundle" "$@"; else "$@"; fi
+}
+
 # A filter may match only Rust tests or only browser tests. The closing report fails if it matches neither.
-rust_tests() { cargo nextest run --profile "$@" --no-tests=pass ${SHARD:+--partition "slice:$SHARD"} ${FILTER:+"$FILTER"}; }
+rust_tests() { with_ca_bundle cargo nextest run --profile "$@" --no-tests=pass ${SHARD:+--partition "slice:$SHARD"} ${FILTER:+"$FILTER"}; }
 browser_tests() { cd end2end && SUITE=$1 npx --no-install playwright test --pass-with-no-tests ${SHARD:+--shard "$SHARD"} ${FILTER:+--grep "$FILTER"}; }
 
 # Members that the Rust tests left running would keep calling their former peers, whose addresses the browser tests reuse.
