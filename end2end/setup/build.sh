@@ -11,6 +11,9 @@ build_frontend() { cargo ${wasm:+"$wasm"} build -p quorate-frontend --target was
 # Without -p, and with --examples, cargo resolves the same features as for the tests, so that all builds share their dependencies.
 build_programs() { cargo build --examples "${@/#/--bin=}"; }
 
+# The frontend's crates compile one after another, which leaves a core idle. These tests do not need the site.
+build_first_tests() { [[ $mode != tests ]] || cargo build -p quorate-operations "${ALL_FEATURES[@]}" --tests >&2; }
+
 bundle() { # bundle PROFILE [OPTION]
   (lint_while_compiling && build_programs quorate-bundle)
   target/debug/quorate-bundle --wasm "target/wasm32-unknown-unknown/$1/quorate_frontend.wasm" "${@:2}"
@@ -35,7 +38,8 @@ if [[ $mode = release || $mode = bench ]]; then
   bundle wasm-release
 else
   lint_while_compiling
-  build_frontend wasm-dev
+  # The pipe carries no data. Unlike a background job, each side receives Ctrl-C and can fail the script.
+  build_first_tests | build_frontend wasm-dev
   bundle wasm-dev --quick
 fi
 
