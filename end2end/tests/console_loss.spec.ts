@@ -207,7 +207,7 @@ test("the checklist's defaults and the recovery sheet bring a lost console back"
   await shotsWideAndNarrow(page, "loss-storage");
 });
 
-test("after the checklist, a second cluster and its restore store only encrypted snapshots in the bucket", async ({ page, freshConsole: server, wipedHosts: [first, second] }) => {
+test("after the checklist, a second cluster and its restore store only encrypted snapshots in the bucket @soak", async ({ page, freshConsole: server, wipedHosts: [first, second] }) => {
   const link = () => readFileSync(`${server.dataDir}/setup-code`, "utf8").trim();
   await expect(link).toPass();
   await completeChecklist(page, link(), first, `http://127.0.0.1:${s3.port}`);

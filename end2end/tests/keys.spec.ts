@@ -411,7 +411,7 @@ test("rules for keys open values to a viewer and close them to an operator, and 
   }
 });
 
-test("a viewer sees names of keys and who may read them @phone", async ({ page, console: server, cluster }) => {
+test("a viewer sees names of keys and who may read them @phone @soak-phone", async ({ page, console: server, cluster }) => {
   etcdctl(cluster, "put /phone/a 'secret words'");
   try {
     await logIn(page, server.logins.viewer);
