@@ -80,20 +80,23 @@ slow() { # no netem in this kernel: a small relay between the cable and the brid
   in_cgroup "slow$i" python3 "$HERE/delay.py" "v$i" "s$i" "lab$i:eth0" "b$i" "$ms" "$loss" >"$LAB/slow$i.log" 2>&1
 }
 
-slowdisk() {
-  local dev
-  [[ -d /sys/fs/cgroup/blkio/lab-h$1 ]] || die "slowdisk needs the cgroup v1 blkio controller"
-  dev=$(findmnt -no MAJ:MIN -T "$HOSTS" | tail -1)
-  echo "$dev $2" >"/sys/fs/cgroup/blkio/lab-h$1/blkio.throttle.write_iops_device"
+limit_io() { # limit_io I read|write iops|bps LIMIT (0: none)
+  local disk v1=/sys/fs/cgroup/blkio/lab-h$1
+  disk=/sys/dev/block/$(findmnt -rno MAJ:MIN -T "$HOSTS" | tail -1)
+  [[ ! -e $disk/partition ]] || disk+=/.. # the kernel limits only whole disks
+  if [[ -d $v1 ]]; then
+    echo "$(<"$disk/dev") $4" >"$v1/blkio.throttle.$2_$3_device"
+  else
+    echo +io | tee "$CG"/{,lab/}cgroup.subtree_control >/dev/null || die "disk limits need the cgroup controller io or blkio"
+    echo "$(<"$disk/dev") ${2:0:1}$3=${4/#0/max}" >"$CG/lab/h$1/io.max"
+  fi
 }
 
+slowdisk() { limit_io "$1" write iops "$2"; }
+
 throttle() {
-  local dev direction
-  [[ -d /sys/fs/cgroup/blkio/lab-h$1 ]] || die "throttle needs the cgroup v1 blkio controller"
-  dev=$(findmnt -no MAJ:MIN -T "$HOSTS" | tail -1)
-  for direction in read write; do
-    echo "$dev $(($2 * 1024))" >"/sys/fs/cgroup/blkio/lab-h$1/blkio.throttle.${direction}_bps_device"
-  done
+  limit_io "$1" read bps $(($2 * 1024))
+  limit_io "$1" write bps $(($2 * 1024))
 }
 
 is_volatile() { [[ -e $HOSTS/$1.img ]]; }
