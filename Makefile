@@ -17,6 +17,7 @@ HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
 .PHONY: help run demo demo-down screenshots test check test-unit test-crate mutants soak soak-install release-check bench build dist lint audit lab-up lab-down clean
+.PHONY: soak-parts image github-run github-draft
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -51,6 +52,9 @@ mutants: ## Check that the tests notice changes to the safety rules (FILTER=clai
 soak: ## Run the long tests (PART=restores selects one part, FILTER=text some tests)
 	exec end2end/setup/test.sh soak "$$FILTER"
 
+soak-parts: ## Print the parts of `make soak` as a JSON array
+	@. end2end/setup/lib.sh && . end2end/setup/soak.sh && printf -v parts '"%s",' "$${SOAK_PARTS[@]}" && echo "[$${parts%,}]"
+
 soak-install: ## Test `cargo install --git` on the last commit
 	exec end2end/setup/test.sh soak-install
 
@@ -69,7 +73,10 @@ dist: ## Build a release tarball, .deb and .rpm with checksums in target/dist
 	rm -rf target/dist
 	server/package/package.sh target/release/quorate
 
-lint: ## Run rustfmt, shellcheck, ESLint, tsc and clippy without building
+image: ## Build the container image from the tarball of `make dist` with Docker, and save it in target/dist
+	server/package/image.sh
+
+lint: ## Run rustfmt, shellcheck, actionlint, ESLint, tsc and clippy without building
 	end2end/setup/lint.sh
 
 audit: ## Check dependency licenses, sources, bans and (if reachable) security advisories
@@ -85,3 +92,10 @@ lab-down: ## Remove all lab hosts regardless of their owner, and keep the cache
 clean: ## Remove all build output
 	cargo clean
 	rm -rf end2end/node_modules
+
+# Only for the workflows in .github.
+github-run:
+	exec .github/run.sh "$$TARGET"
+
+github-draft:
+	.github/draft-release.sh "$$TAG"
