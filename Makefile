@@ -17,7 +17,7 @@ HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 
 .PHONY: help run demo demo-down screenshots test check test-unit test-crate mutants soak soak-install release-check bench build dist lint audit lab-up lab-down clean
-.PHONY: soak-parts image github-run github-draft
+.PHONY: soak-parts release image github-run github-draft
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -57,6 +57,9 @@ soak-parts: ## Print the parts of `make soak` as a JSON array
 
 soak-install: ## Test `cargo install --git` on the last commit
 	exec end2end/setup/test.sh soak-install
+
+release: ## Prepare, check, tag and record the release VERSION; run it again to continue
+	exec end2end/release/release.sh "$$VERSION"
 
 release-check: ## Audit the dependencies, build the packages, and run the package and browser tests on them
 	exec end2end/setup/test.sh release-check "$$FILTER"
