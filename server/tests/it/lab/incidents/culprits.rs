@@ -129,9 +129,13 @@ incidents! {
         evidence: &["the user billing"],
         ..BASE
     };
+    // With the default cost of a password hash, a busy machine cannot reach the rate of the finding.
     soak_login_for_every_request: Incident {
         layout: LOGIN_LAYOUT,
-        on_follower: "job culprit 'for i in {1..6}; do while sleep 0.2; do etcdctl get a; done & done; wait'",
+        setup: "echo 'bcrypt-cost: 4' >>$conf",
+        on_follower: "etcdctl user add billing:right; etcdctl user grant-role billing root
+            job culprit 'for i in {1..6}; do while :; do
+                sleep 0.5 & etcdctl.bin --endpoints=$ENDPOINTS --user=billing:right get a; wait; done & done; wait'",
         code: "expensive_requests",
         evidence: &["logins per second", "{follower} ("],
         ..BASE
