@@ -18,6 +18,11 @@ fn select(items: &[Value], is_selected: impl Fn(&Value) -> bool) -> Value {
     json!({"items": ids})
 }
 
+pub(super) async fn delete_all_leftovers(env: &LabEnv) {
+    env.app.run("clean_up", select(&leftovers(env).await, |_| true)).await;
+    assert_eq!(leftovers(env).await, Vec::<Value>::new());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_cleanup_frees_a_full_disk_and_gives_up_the_revert() {
     let env = LabEnv::new(3).await;
@@ -71,8 +76,7 @@ async fn soak_cleanup_frees_a_full_disk_and_gives_up_the_revert() {
     );
 
     cluster.run("uninstall_cluster", cluster.params()).await;
-    app.run("clean_up", select(&leftovers(env).await, |_| true)).await;
-    assert_eq!(leftovers(env).await, Vec::<Value>::new());
+    delete_all_leftovers(env).await;
     for host in [1, 2] {
         assert_eq!(cluster.exec(host, "find /var/lib/etcd /var/lib/quorate-host/undo -mindepth 1").await, "");
     }

@@ -100,6 +100,11 @@ async fn hosts_reboot_one_at_a_time() {
 
     cluster.assert_rolling_reboot(async { drop(cluster.admin_ctl().run(0, "reboot demo --yes").await) }).await;
     app.wait_for(&path, |host| host["facts"]["reboot_required"] == false).await;
+
+    cluster.exec(0, "systemctl stop etcd").await;
+    let finding = cluster.wait_for_finding(|finding| finding["fix"] == "start_members").await;
+    cluster.run("start_members", finding["fix_params"].clone()).await;
+    cluster.wait_healthy(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
