@@ -10,8 +10,10 @@ use quorate_testkit::until::until;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-/// A fake `gzip` that waits for a file, so that a drill blocks after its files were transferred.
-const BLOCKING_GZIP: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/gzip \"$@\"";
+/// A fake `gzip` that waits for a file, so that a drill blocks after its files were transferred. A slow transfer
+/// uses gzip too, and must not block.
+const BLOCKING_GZIP: &str = r#"while [ "$2" = etcd.tar.gz ] && [ ! -e /var/tmp/go-on ]; do sleep 0.05; done
+exec /usr/bin/gzip "$@""#;
 /// A script that lists all files and units that a drill can create on a host.
 const LIST_DRILL_ARTIFACTS: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
@@ -58,7 +60,12 @@ impl LabCluster {
         let id = self.start_drill(snapshot, index).await;
         // The directory for the programs is created just before they are unpacked.
         let probe = format!("test -d /var/lib/quorate-host/drills/{id}/bin && echo there || true");
-        until(TIMEOUT, "the drill blocks in gzip", async || self.exec(index, &probe).await == "there\n").await;
+        until(TIMEOUT, "the drill blocks in gzip", async || {
+            let drill = self.env.app.get(&format!("/drills/{id}")).await;
+            assert!(drill["ended_at"].is_null(), "{drill}");
+            self.exec(index, &probe).await == "there\n"
+        })
+        .await;
         id
     }
 
