@@ -165,10 +165,9 @@ impl Planner {
                 return MemberResponse { wrong_password: false, status: Err(reason.clone()), list: Err(reason) };
             }
         };
-        let (status, list) = tokio::join!(
-            client.status_without_quorum(REQUEST_TIMEOUT),
-            client.members(Consistency::Linearizable, REQUEST_TIMEOUT)
-        );
+        let limit = self.first_request_timeout(member);
+        let (status, list) =
+            tokio::join!(client.status_without_quorum(limit), client.members(Consistency::Linearizable, limit));
         let status = match status {
             Err(error) if error.is_unsupported_by_learner() => {
                 Box::pin(self.query_learner(cluster, member, &client)).await
@@ -184,6 +183,12 @@ impl Planner {
         }
         let wrong_password = list.as_ref().is_err_and(EtcdError::is_wrong_password);
         MemberResponse { wrong_password, status, list: list.map_err(CallError::from) }
+    }
+
+    /// A direct connection opens with its first request, so TCP, TLS and the request each take a round trip.
+    pub(crate) fn first_request_timeout(&self, member: &MemberTarget) -> Duration {
+        let round_trip = member.host.as_ref().and_then(|host| self.pool.last_round_trip(host));
+        REQUEST_TIMEOUT + 3 * round_trip.unwrap_or_default().min(Duration::from_secs(1))
     }
 
     async fn client_with_timeout(

@@ -129,7 +129,7 @@ impl Planner {
 
         let contact = async |member: &MemberTarget| {
             let client = self.client(cluster, member).await.ok()?;
-            let status = client.status_without_quorum(REQUEST_TIMEOUT).await;
+            let status = client.status_without_quorum(self.first_request_timeout(member)).await;
             let responded = !status.as_ref().is_err_and(EtcdError::is_unresponsive);
             responded.then(|| MemberResponse { member: member.clone(), client, status })
         };

@@ -3,7 +3,7 @@
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
 use crate::support::assert_contains_all;
-use quorate_testkit::json::ReplyExt;
+use quorate_testkit::json::{ReplyExt, failed_checks};
 use serde_json::json;
 
 impl LabCluster {
@@ -62,6 +62,20 @@ async fn soak_life_cycle_works_at_400_ms_and_5_mbit_per_second() {
     cluster.wait_healthy(3).await;
     assert_contains_all(&cluster.get("/keys?prefix=large/").await.to_string(), &["large/19"]);
     cluster.run("uninstall_cluster", cluster.params()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_handshakes_with_a_distant_member_do_not_fail_a_plan() {
+    let env = LabEnv::new(1).await;
+    let params = env.install_params_with(&json!({"scheme": "https", "reach": "direct"}));
+    let mut cluster = LabCluster::install(env, 1, params).await;
+
+    cluster.env.lab.move_away(700, 5000).await;
+    cluster.env.app.restart().await;
+    cluster.env.app.post(&format!("/hosts/{}/facts", cluster.env.host_ids[0]), json!({})).await;
+
+    let plan = cluster.plan("rolling_restart", cluster.params()).await;
+    assert!(failed_checks(&plan).is_empty(), "{plan}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
