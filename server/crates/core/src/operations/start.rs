@@ -106,15 +106,7 @@ impl Operations {
     ) -> Result<Option<Vec<(OperationRow, Takeover)>>, CoreError> {
         let superseded = self.superseded_operations(plan).await?;
         if let Some(holder) = self.conflicting_operation(plan, &superseded).await? {
-            if let Some(lock) = self.store.operation_summary(&holder).await?.filter(|summary| summary.is_host_lock())
-                && let Some(id) = &lock.maintained_host
-                && let Some(host) = self.store.host(id).await?
-            {
-                let title = format!("{} has locked {} for maintenance (operation {holder})", lock.actor, host.name);
-                let advice = "Only repairs can run until the lock's owner or an admin ends the maintenance.";
-                return Err(Problem::new(ProblemKind::Conflict, title).with_detail(advice).into());
-            }
-            return Err(locked_error(&holder, "the cluster name or a required host"));
+            return Err(self.lock_conflict(&holder, "the cluster name or a required host").await?.into());
         }
         if !matches_review {
             return Ok(None);
@@ -270,12 +262,13 @@ impl Operations {
                 Some(approval.request.id.clone())
             }
         };
-        tx.insert_operation(&row).await.map_err(|error| match error {
-            StoreError::Locked { holder: started_by, object: locked_object } => {
-                locked_error(&started_by, &locked_object)
+        match tx.insert_operation(&row).await {
+            Err(StoreError::Locked { holder, object }) => {
+                drop(tx);
+                return Err(self.lock_conflict(&holder, &object).await?.into());
             }
-            other => other.into(),
-        })?;
+            inserted => inserted?,
+        }
         draft.detail(&detail).write(&mut tx, now).await?;
         if let Some(row) = key_audit {
             row.write(&mut tx, now).await?;
@@ -294,6 +287,21 @@ impl Operations {
         })
         .await?;
         Ok(id)
+    }
+
+    /// A host lock never ends by itself, so its conflict names the owner instead of advising a wait.
+    async fn lock_conflict(&self, holder: &OperationId, resource: &str) -> Result<Problem, CoreError> {
+        if let Some(lock) = self.store.operation_summary(holder).await?.filter(|summary| summary.is_host_lock())
+            && let Some(id) = &lock.maintained_host
+            && let Some(host) = self.store.host(id).await?
+        {
+            let title = format!("{} has locked {} for maintenance (operation {holder})", lock.actor, host.name);
+            let advice = "Only repairs can run until the lock's owner or an admin ends the maintenance.";
+            return Ok(Problem::new(ProblemKind::Conflict, title).with_detail(advice));
+        }
+
+        Ok(Problem::new(ProblemKind::Conflict, format!("Operation {holder} has locked {resource}"))
+            .with_detail("Wait for that operation to finish, or open it and choose an action."))
     }
 
     /// Returns the unfinished operation that holds a host or the cluster name of `plan`, ignoring those in `superseded_rows`.
@@ -336,12 +344,6 @@ fn is_under_two_person_rule(plan: &Plan) -> bool {
         None => plan.kind().is_some_and(|kind| kind.properties().changes_keys),
     };
     approval::requires_approval(plan.class, plan.confirm.is_some(), deletes)
-}
-
-fn locked_error(holder: &OperationId, resource: &str) -> CoreError {
-    Problem::new(ProblemKind::Conflict, format!("Operation {holder} has locked {resource}"))
-        .with_detail("Wait for that operation to finish, or open it and choose an action.")
-        .into()
 }
 
 /// Whether a restore or a quorum recovery has closed members to clients that only a later step opens.
