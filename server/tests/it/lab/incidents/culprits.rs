@@ -299,7 +299,8 @@ async fn soak_search_for_patroni_abandons_no_connection() {
         cluster.get("/patroni").await;
     }
     for host in 0..3 {
-        let log = cluster.exec(host, "journalctl --cursor-file=/root/cursor -u etcd -o cat").await;
+        // With `--cursor-file`, journalctl fails if there is no new entry.
+        let log = cluster.exec(host, "journalctl --after-cursor=$(cat /root/cursor) -u etcd -o cat").await;
         assert!(!log.contains("rejected connection") && !log.contains("WARNING"), "{log}");
     }
 }
