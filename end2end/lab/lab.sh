@@ -149,7 +149,7 @@ case $cmd in
   vm)
     nums "${1:-}"; prepare_vm_base
     lock; remove "$1"; create "$1"; unlock
-    make_vm_disk "$1"; boot "$1"; wait_ssh "$1" ;;
+    make_vm_disk "$1"; boot "$1"; wait_ssh "$1"; set_vm_clock "$1" ;;
   unplug) nums "${1:-}"; ip link set "v$1" down ;;
   slow) nums "${1:-}"; [[ ${2:-} =~ ^[0-9]+$ ]] || die "expected a delay in milliseconds"; slow "$1" "$2" "${3:-0}" 9>&- ;;
   narrow) nums "${1:-}"; tc qdisc replace dev "v$1" root tbf rate "${2:?expected kbit/s}kbit" burst 32k latency 100ms ;;

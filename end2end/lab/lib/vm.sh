@@ -56,3 +56,15 @@ boot_vm() {
     -netdev "tap,id=net,ifname=v$i,script=no,downscript=no" -device "virtio-net-pci,netdev=net,mac=02:00:00:00:00:1$i,romfile=" \
     >>"$HOSTS/$i/console.log" 2>&1
 }
+
+# The VM boots with the whole seconds of its hardware clock. A login and the start of `date` are slow, so the time is
+# sent to a shell that is already waiting, and applied as an offset.
+set_vm_clock() {
+  # shellcheck disable=SC2016
+  coproc do_ssh "$1" 'echo; read -r now; date --set "$(printf %+f "$((now - ${EPOCHREALTIME/./}))e-6") seconds" >/dev/null'
+  local login=$!
+
+  read -r <&"${COPROC[0]}"
+  echo "${EPOCHREALTIME/[.,]/}" >&"${COPROC[1]}"
+  wait "$login"
+}
