@@ -18,9 +18,8 @@ fn select(items: &[Value], is_selected: impl Fn(&Value) -> bool) -> Value {
     json!({"items": ids})
 }
 
-pub(super) async fn delete_all_leftovers(env: &LabEnv) {
-    env.app.run("clean_up", select(&leftovers(env).await, |_| true)).await;
-    assert_eq!(leftovers(env).await, Vec::<Value>::new());
+pub(super) async fn delete_old_member_data(env: &LabEnv) {
+    env.app.run("clean_up", select(&leftovers(env).await, |item| item["kind"] == "member_data")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +75,8 @@ async fn soak_cleanup_frees_a_full_disk_and_gives_up_the_revert() {
     );
 
     cluster.run("uninstall_cluster", cluster.params()).await;
-    delete_all_leftovers(env).await;
+    app.run("clean_up", select(&leftovers(env).await, |_| true)).await;
+    assert_eq!(leftovers(env).await, Vec::<Value>::new());
     for host in [1, 2] {
         assert_eq!(cluster.exec(host, "find /var/lib/etcd /var/lib/quorate-host/undo -mindepth 1").await, "");
     }

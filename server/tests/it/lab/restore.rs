@@ -74,6 +74,6 @@ async fn restore_starts_only_once_and_survives_sigkill_in_every_step() {
     let restores = operations.items().filter(|row| row["kind"] == "restore_in_place");
     assert_eq!(restores.count(), 1);
 
-    super::cleanup::delete_all_leftovers(&cluster.env).await;
+    super::cleanup::delete_old_member_data(&cluster.env).await;
     assert_eq!(cluster.exec(0, "ls -A /var/lib/etcd").await, "member\n");
 }
