@@ -47,6 +47,18 @@ async function followFromList(page: Page, problem: string): Promise<void> {
   await press(page, "View cluster");
 }
 
+test("a button that stops being primary changes its text and its background together", async ({ page }) => {
+  await open(page, "/login");
+  const [before, after] = await page.getByRole("button", { name: "Log in" }).evaluate((button) => [true, false].map((isPrimary) => {
+    button.classList.toggle("button-primary", isPrimary);
+    const { color, backgroundColor } = getComputedStyle(button);
+    return { color, backgroundColor };
+  }));
+
+  expect(after.color).not.toBe(before.color);
+  expect(after.backgroundColor).not.toBe(before.backgroundColor);
+});
+
 test("a failed member is repaired with primary buttons @phone @soak", async ({ page, console: server, cluster }) => {
   const failed = cluster.hosts[2];
   onHost(failed.number, "systemctl stop etcd && chown -R root: /var/lib/etcd/member");

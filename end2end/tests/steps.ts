@@ -16,7 +16,7 @@ declare const axe: typeof Axe;
 export async function expectAccessible(page: Page, tags = ALL_RULES) {
   // After a full navigation, a heading can be visible before the rest of the document and its stylesheet have loaded.
   await page.waitForLoadState();
-  // Colours in the middle of a transition are nobody's contrast.
+  // Skeletons and the loading indicator appear with an animation.
   await page.evaluate(() => Promise.all(document.getAnimations()
     .filter((animation) => animation.effect?.getComputedTiming().endTime !== Infinity)
     // A transition inside a closed <details> never ends.
@@ -29,7 +29,7 @@ export async function expectAccessible(page: Page, tags = ALL_RULES) {
     const found = await axe.run({ runOnly: { type: "tag", values: tags }, rules, resultTypes: ["violations"] });
     return found.violations;
   }, tags);
-  const named = violations.map((v) => `${v.id}: ${v.help}\n  ${v.nodes.map((node) => node.target.join(" ")).join("\n  ")}`);
+  const named = violations.map((v) => `${v.id}: ${v.help}\n  ${v.nodes.map((node) => `${node.target.join(" ")}: ${node.failureSummary}`).join("\n  ")}`);
   expect(named, `axe on ${page.url()}`).toEqual([]);
 }
 
