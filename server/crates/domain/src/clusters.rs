@@ -204,6 +204,11 @@ impl MemberView {
         reported.into_iter().any(|alarm| alarm.member == self.id && alarm.name == name)
     }
 
+    /// The time and the revision of the member's last response.
+    pub fn last_revision(&self) -> Option<(Timestamp, JsonU64)> {
+        Some((self.last_seen?, self.status.as_ref()?.revision))
+    }
+
     /// Whether the member was polled and did not respond.
     pub fn poll_failed(&self) -> bool {
         matches!(&self.reachability, Reachability::Unreachable { reason, .. } if reason != NOT_POLLED)

@@ -10,7 +10,7 @@ use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
 use quorate_domain::clusters::verdict::MemberVerdict;
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
@@ -91,9 +91,9 @@ pub trait ClusterStore: Send + Sync {
         BTreeMap::new()
     }
 
-    /// A member's name in the last known member list.
-    fn last_known_name(&self, _id: &ClusterId, _member: MemberId) -> Option<String> {
-        None
+    /// The last known member list, with each member's last response since the console started.
+    fn last_known_members(&self, _id: &ClusterId) -> Vec<MemberView> {
+        Vec::new()
     }
 
     /// The hosts that are locked or being rebooted, in any cluster.

@@ -9,7 +9,7 @@ use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
 use quorate_domain::clusters::verdict::MemberVerdict;
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
@@ -212,9 +212,9 @@ impl ClusterStore for ConsoleInventory {
         }
     }
 
-    fn last_known_name(&self, id: &ClusterId, member: MemberId) -> Option<String> {
-        let view = self.0.live().ok()?.view(id)?;
-        view.members.iter().find(|known| known.id == member).map(|known| known.name.clone())
+    fn last_known_members(&self, id: &ClusterId) -> Vec<MemberView> {
+        let view = self.0.live().ok().and_then(|live| live.view(id));
+        view.map(|view| view.members.clone()).unwrap_or_default()
     }
 
     async fn hosts_in_maintenance(&self) -> Result<Vec<HostMaintenance>, StoreError> {

@@ -37,7 +37,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<
     for id in &params.members {
         // Without quorum, etcd confirms no member list.
         let confirmed = inspection.context.find_member("members", *id)?.map(ClusterMember::name);
-        let name = confirmed.or_else(|| planner.clusters.last_known_name(&record.id, *id));
+        let last_known = planner.clusters.last_known_members(&record.id).into_iter().find(|member| member.id == *id);
+        let name = confirmed.or(last_known.map(|member| member.name));
         names.push(
             name.ok_or_else(|| PlanError::field("members", format!("Member {id} not found in {}", record.name)))?,
         );

@@ -16,6 +16,23 @@ impl LabCluster {
         self.blackhole("del", index, self.env.lab.console_address()).await;
     }
 
+    /// Writes seven keys to the second and third member, and cuts their power once the console has polled the result.
+    async fn write_and_lose_the_majority(&self) {
+        let script = "for i in $(seq 7); do /root/client/etcdctl put /late/$i x -w json; done | tail -n 1";
+        let response: Value = serde_json::from_str(&self.exec(1, script).await).unwrap();
+        let revision = response["header"]["revision"].to_string();
+        let is_polled = |view: &Value| view["members"].items().any(|member| member["status"]["revision"] == revision);
+        self.env.app.wait_for(&format!("/clusters/{}", self.id), is_polled).await;
+        for index in [1, 2] {
+            self.env.lab.kill(self.host(index)).await;
+        }
+    }
+
+    async fn assert_recovery_loses_seven_revisions(&self) {
+        let plan = self.plan("rescue_cluster", json!({"cluster": self.id, "unfenced": &self.env.host_ids[1..]})).await;
+        assert!(plan["warnings"].to_string().contains("loses at least 7 revisions"), "{:#}", plan["warnings"]);
+    }
+
     async fn wait_for_alert(&self, code: &str) {
         self.env.app.wait_for("/alerts", |alerts| alerts.items().any(|alert| alert["finding"]["code"] == code)).await;
     }
@@ -176,6 +193,15 @@ async fn soak_site_that_is_cut_off_is_not_declared_off_and_its_writes_survive_a_
 
     assert!(app.try_put(&format!("{path}/protection"), json!({"protected": false})).await.0.is_success());
     app.wait_for("/findings", |all| all.items().all(|status| status["finding"]["code"] != "split_brain")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_plan_counts_the_last_polled_writes_of_the_lost_members() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    cluster.exec(0, "systemctl stop etcd").await;
+    cluster.wait_for_voters(2, 3).await;
+    cluster.write_and_lose_the_majority().await;
+    cluster.assert_recovery_loses_seven_revisions().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

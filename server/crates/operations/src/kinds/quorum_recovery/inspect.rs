@@ -193,9 +193,20 @@ pub(super) async fn inspect_survivors(
         standalone: probe.standalone,
         membership,
         snapshots: planner.snapshots.usable_snapshots(&record.id).await?,
-        marks: planner.clusters.revision_samples(&record.id).await?,
+        marks: observed_revisions(planner, &record.id).await?,
         now: planner.environment.now(),
     })
+}
+
+/// The last stored sample can be a minute older than the last response of a lost member.
+async fn observed_revisions(planner: &Planner, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, PlanError> {
+    let mut samples = planner.clusters.revision_samples(cluster).await?;
+    let members = planner.clusters.last_known_members(cluster);
+    let polled = members.iter().filter_map(|member| member.last_revision());
+    let newer = polled.filter(|(at, revision)| samples.last().is_none_or(|last| *at > last.0 && *revision > last.1));
+    let newest = newer.max_by_key(|(_, revision)| *revision);
+    samples.extend(newest);
+    Ok(samples)
 }
 
 /// Tests reachability with a single command, so that an unreachable host causes only one timeout. Connecting is not
