@@ -128,6 +128,11 @@ pub trait ClusterStore: Send + Sync {
         Ok(())
     }
 
+    /// The start time and the [`crate::Plan::recovered_revision`] of an operation.
+    async fn recovery_start(&self, _id: &OperationId) -> Result<Option<(Timestamp, JsonU64)>, StoreError> {
+        Ok(None)
+    }
+
     /// The recorded revisions of a cluster, oldest first.
     async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }
@@ -231,11 +236,6 @@ pub trait HostTaskStore: Send + Sync {
 
     /// The cluster tokens that operations assigned, up to and including the operation that created `task`.
     async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
-
-    /// [`crate::Plan::recovered_revision`] of the operation that created `task`.
-    async fn recovered_revision(&self, _task: &HostTask) -> Result<Option<JsonU64>, StoreError> {
-        Ok(None)
-    }
 
     /// Records a pending cleanup task for an unreachable host. Idempotent.
     async fn create_host_task(

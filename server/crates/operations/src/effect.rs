@@ -369,6 +369,10 @@ pub enum Condition {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         off: Vec<String>,
     },
+    /// None of these members has responded during this recovery with a higher revision than the recovery source.
+    NoNewerData {
+        members: Vec<String>,
+    },
     /// The member reports itself as the leader. False if it does not respond.
     Leads {
         cluster: ClusterTarget,

@@ -336,6 +336,7 @@ impl StepExecutor {
                 return Ok(verdict.map(|warning| warning.into_iter().for_each(|line| self.print(location, line))));
             }
             Condition::Host(state) => return Box::pin(self.check_host_state(location, state)).await,
+            Condition::NoNewerData { members } => return self.check_no_newer_data(members).await,
             Condition::StillDown { cluster, member } => return Box::pin(self.check_still_down(cluster, member)).await,
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision, snapshot } => {

@@ -206,6 +206,7 @@ fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
         Condition::Succeeds { .. }
         | Condition::Prints { .. }
         | Condition::Serves { .. }
+        | Condition::NoNewerData { .. }
         | Condition::WouldRestart { .. } => None,
         Condition::Host(state) => state.cluster(),
         Condition::MembersAgree { cluster, .. }

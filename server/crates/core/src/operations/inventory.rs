@@ -244,6 +244,12 @@ impl ClusterStore for ConsoleInventory {
         tx.commit().await
     }
 
+    async fn recovery_start(&self, id: &OperationId) -> Result<Option<(Timestamp, JsonU64)>, StoreError> {
+        let Some(row) = self.0.store.operation(id).await? else { return Ok(None) };
+        let plan = quorate_operations::engine::parse_plan(&row).ok();
+        Ok(plan.and_then(|plan| Some((row.started_at, plan.recovered_revision?))))
+    }
+
     async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         self.0.store.revision_samples(cluster).await
     }
@@ -403,11 +409,6 @@ impl HostTaskStore for ConsoleInventory {
 
     async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError> {
         self.0.store.earlier_cluster_tokens(task).await
-    }
-
-    async fn recovered_revision(&self, task: &HostTask) -> Result<Option<JsonU64>, StoreError> {
-        let row = self.0.store.operation(&task.created_by_operation).await?;
-        Ok(row.and_then(|row| quorate_operations::engine::parse_plan(&row).ok()?.recovered_revision))
     }
 
     async fn create_host_task(

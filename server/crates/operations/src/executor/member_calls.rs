@@ -167,6 +167,20 @@ impl StepExecutor {
         Ok(if is_back { Err(format!("{} follows the leader", member.name).into()) } else { Ok(()) })
     }
 
+    pub(super) async fn check_no_newer_data(&self, names: &[String]) -> Result<Result<(), CallError>, OperationError> {
+        let start = self.planner.clusters.recovery_start(&self.task.operation).await;
+        let start = start.map_err(|error| OperationError::Call(error.into()))?;
+        let (Some(cluster), Some((started_at, recovered))) = (&self.task.cluster, start) else { return Ok(Ok(())) };
+
+        let members = self.planner.clusters.last_known_members(cluster);
+        let newer = members.iter().filter(|member| names.contains(&member.name)).find_map(|member| {
+            let (at, revision) = member.last_revision()?;
+            (at > started_at && revision > recovered)
+                .then(|| format!("{} reported revision {revision}; the recovery source has {recovered}", member.name))
+        });
+        Ok(newer.map_or(Ok(()), |reason| Err(reason.into())))
+    }
+
     /// Checks that the other members keep quorum while `member` is down.
     pub(super) async fn check_can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
         let (observation, schedules) = Box::pin(self.planner.observe_with_schedules(cluster, Some(member))).await?;

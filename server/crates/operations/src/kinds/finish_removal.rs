@@ -80,7 +80,8 @@ pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Resu
     let mut plan = build_plan(&params, &task, cleanup, &host, &state, &membership)?;
 
     let is_managed = !matches!(membership, MembershipStatus::ClusterNotManaged);
-    let revision = planner.host_tasks.recovered_revision(&task).await?.filter(|_| is_managed);
+    let recovery = planner.clusters.recovery_start(&task.created_by_operation).await?;
+    let revision = recovery.map(|(_, revision)| revision).filter(|_| is_managed);
     plan.steps.extend(revision.map(|revision| save_writes_step(&task, &host, revision)));
     Ok(plan)
 }

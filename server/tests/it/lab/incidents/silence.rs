@@ -205,6 +205,30 @@ async fn soak_recovery_plan_counts_the_last_polled_writes_of_the_lost_members() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_pauses_if_the_lost_members_accepted_writes_while_it_waited() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    for index in [1, 2] {
+        lab.kill(cluster.host(index)).await;
+    }
+    let params = json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..]});
+    let operation = app.run_until("waiting", "rescue_cluster", params).await;
+
+    join_all([1, 2].map(|index| lab.start(cluster.host(index)))).await;
+    cluster.wait_for_finding(|finding| text(&finding["evidence"]).contains("have quorum again")).await;
+    cluster.write_and_lose_the_majority().await;
+
+    app.apply_action(&operation, "proceed").await;
+    let detail = app.wait_and_assert_state(&operation, "stuck").await;
+    assert!(text(&detail["summary"]["reason"]).contains("returned with newer data"), "{}", detail["summary"]);
+
+    app.roll_back(&operation).await;
+    cluster.assert_recovery_loses_seven_revisions().await;
+    cluster.recover_quorum_with_first_hosts(1).await;
+    cluster.wait_healthy(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_any_response_refutes_that_a_host_is_off() {
     let mut cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
     cluster.env.app.kill().await;

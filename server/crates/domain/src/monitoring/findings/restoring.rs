@@ -1,12 +1,21 @@
 //! Findings during a restore or a quorum recovery. These change the cluster ID and the listeners before they update the
 //! cluster's record, so a diagnosis mistakes their work for faults. Only its facts about stopped members are used.
 
-use super::{ClusterObservation, Finding, FindingCode as Code, causes};
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, causes};
+use crate::clusters::{ClusterView, MemberView};
 use crate::monitoring::diagnosis::{CauseKind, MemberDiagnosis};
-use crate::operations::{OperationKind as Kind, OperationSummary};
+use crate::operations::{OperationKind as Kind, OperationState, OperationSummary};
 
 pub(super) fn outdates_record(operation: &OperationSummary) -> bool {
     matches!(Kind::parse(&operation.kind), Some(Kind::RestoreInPlace | Kind::RescueCluster | Kind::ReturnFromRestore))
+}
+
+/// The recovered members are closed to clients, so a quorum without them is that of the excluded members.
+pub(super) fn has_old_quorum_returned(restore: &OperationSummary, view: &ClusterView) -> bool {
+    Kind::parse(&restore.kind) == Some(Kind::RescueCluster)
+        && restore.state == OperationState::Waiting
+        && view.tolerance.has_quorum()
+        && view.voters().any(MemberView::poll_failed)
 }
 
 pub(super) fn explain(findings: &mut [Finding], restore: &OperationSummary, observed: &ClusterObservation<'_>) {
@@ -22,6 +31,14 @@ pub(super) fn explain(findings: &mut [Finding], restore: &OperationSummary, obse
                 finding.evidence = format!("{subject} is unavailable, and “{}” is unfinished.", restore.title);
                 finding.withhold_fix("Restored members are closed to clients until that operation opens them.");
                 finding.add_sentence(&faults.join(" "));
+            }
+            Code::OperationPaused if has_old_quorum_returned(restore, observed.view) => {
+                finding.severity = Severity::Critical;
+                finding.evidence = format!(
+                    "The members that “{}” excludes have quorum again, and accept writes. Roll back the recovery to \
+                     keep all data.",
+                    restore.title
+                );
             }
             Code::OperationPaused => finding.add_sentence(&faults.join(" ")),
             _ if finding.offers(Kind::RepairDrift) => {

@@ -120,7 +120,9 @@ fn apply_rules(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(explanations::findings(observed));
 
     let mut evaluation = selection::select(findings, observed);
-    if operation.is_some_and(|restore| waits_to_open(restore) && now.since(restore.updated_at) < DATA_CHECK_MILLIS) {
+    let waiting =
+        operation.filter(|restore| waits_to_open(restore) && !restoring::has_old_quorum_returned(restore, view));
+    if waiting.is_some_and(|restore| now.since(restore.updated_at) < DATA_CHECK_MILLIS) {
         evaluation.unevaluated_codes.push(Code::OperationPaused);
     }
     evaluation

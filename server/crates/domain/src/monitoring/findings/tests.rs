@@ -232,6 +232,20 @@ fn cluster_that_stays_closed_to_clients_alerts_and_becomes_critical() {
 }
 
 #[test]
+fn majority_that_returns_during_a_recovery_alerts_and_advises_a_rollback() {
+    let mut cluster = SimulatedCluster::new();
+    cluster.set_responding(2);
+    cluster.set_operation("rescue_cluster", OperationState::Waiting);
+    assert_eq!(cluster.advance_and_collect_alerts(60), ["+operation_paused"]);
+
+    let finding = cluster.only_finding();
+    assert!(
+        finding.severity == Severity::Critical && finding.evidence.contains("Roll back the recovery"),
+        "{finding:?}"
+    );
+}
+
+#[test]
 fn overdue_confirmation_fires_an_alert() {
     let mut cluster = SimulatedCluster::new();
     cluster.set_operation("rotate_ca", OperationState::Waiting);

@@ -263,8 +263,9 @@ pub(super) fn warnings(
     if !unfenced.is_empty() {
         warnings.push(format!(
             "Not fenced: {}. If these hosts return together before you open the cluster to clients, roll back \
-             and no data is lost. After that, they can serve stale data until the console reaches them and \
-             stops etcd, which takes seconds once they are reachable. An alarm stays active until then.",
+             and no data is lost. After that, they can serve stale data, and together accept writes, until \
+             the console reaches them and stops etcd. That takes seconds, so start one host at a time. An alarm \
+             stays active until then.",
             unfenced.join(", ")
         ));
     }

@@ -148,6 +148,15 @@ impl RecoveryPlanBuilder<'_> {
         Effect::Guard { condition, otherwise: otherwise.into() }.into()
     }
 
+    /// The lost hosts can return, accept writes and fail again while the recovery waits for its confirmation.
+    fn newer_data_guard(&self) -> Option<Action> {
+        let members = self.unfenced.iter().map(|task| task.member.clone()).collect();
+        let otherwise = "an excluded member returned with newer data during the recovery. Roll back this operation. If \
+             the cluster then has no quorum, plan the recovery again and review its data loss";
+        let guard = Effect::Guard { condition: Condition::NoNewerData { members }, otherwise: otherwise.into() };
+        (!self.unfenced.is_empty()).then(|| guard.into())
+    }
+
     /// The members that are not part of the recovered cluster. The included members already respond as the new cluster.
     fn excluded_target(&self) -> ClusterTarget {
         let is_included =
@@ -161,7 +170,8 @@ impl RecoveryPlanBuilder<'_> {
     fn verify_excluded_step(&self, excluded: &ClusterTarget, confirmation: Option<Confirmation>) -> Step {
         let otherwise = "the excluded members are back and have quorum with all committed data. Roll back this operation to \
          avoid data loss";
-        let work = ReversibleActions { actions: vec![self.no_quorum_guard(excluded, otherwise)], undo: Vec::new() };
+        let actions = [self.no_quorum_guard(excluded, otherwise)].into_iter().chain(self.newer_data_guard()).collect();
+        let work = ReversibleActions { actions, undo: Vec::new() };
         let title = "Verify that the excluded members have no quorum";
         Step { confirmation, ..Step::new("alone", title, vec![Lane::new(self.restore.target.location(), work)]) }
     }
