@@ -187,6 +187,7 @@ async fn soak_site_that_is_cut_off_is_not_declared_off_and_its_writes_survive_a_
     else {
         panic!("{snapshots:#}")
     };
+    assert_eq!(finding["subject"], snapshot["origin"]["recovery"], "each recovery has its own alert");
     let path = format!("/snapshots/{}", text(&snapshot["id"]));
     let verified = app.wait_for_or_fail_on_problem(&path, |snapshot| !snapshot["content"].is_null()).await;
     assert_eq!(verified["content"]["keys"], "61");

@@ -64,7 +64,7 @@ fn divergence_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
 }
 
 fn split_brain_finding(snapshot: &Snapshot) -> Option<Finding> {
-    let SnapshotOrigin::Fenced { revisions, .. } = snapshot.origin else { return None };
+    let SnapshotOrigin::Fenced { recovery, revisions } = &snapshot.origin else { return None };
     let evidence = format!(
         "The members that a quorum recovery excluded had {} that the recovered cluster lacks. The snapshot {} has the \
          data of {}. Copy the keys that you need from it, then unprotect the snapshot to end this finding.",
@@ -72,7 +72,7 @@ fn split_brain_finding(snapshot: &Snapshot) -> Option<Finding> {
         snapshot.name,
         snapshot.member
     );
-    Some(Finding::new(Code::SplitBrain, Severity::Critical, evidence))
+    Some(Finding::new(Code::SplitBrain, Severity::Critical, evidence).with_subject(recovery.as_str()))
 }
 
 fn clone_finding(ClonedMember { member, addresses }: &ClonedMember) -> Finding {
