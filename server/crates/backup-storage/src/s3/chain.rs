@@ -107,7 +107,7 @@ impl AwsChain {
             }
         }
         Err(permanent_error(
-            "no credentials found. Set AWS_ACCESS_KEY_ID, a profile or a role for the console's process.".into(),
+            "no credentials found. Give the quorate process AWS_ACCESS_KEY_ID, a profile or a role.".into(),
         ))
     }
 }
