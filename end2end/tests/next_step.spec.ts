@@ -1,7 +1,7 @@
 // Three incidents are solved from the cluster list with primary buttons alone, on a desktop and on a phone.
 import type { Locator, Page } from "@playwright/test";
 import { until } from "../lib/console.mjs";
-import { onHost } from "../lib/lab.mjs";
+import { labAsync, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { expectNoSidewaysScroll, expectOutcome, live, logIn, open, openTab, shots, takeSnapshot } from "./steps";
 
@@ -134,6 +134,27 @@ test("a waiting restore is opened with primary buttons @phone @soak", async ({ p
   await reaches("done");
   await expect(page.locator(".cluster-health")).toHaveText(HEALTHY);
   expect(etcdctl("get --print-value-only /restored")).toBe("yes");
+});
+
+test("a majority that returns during a recovery leads to the rollback @phone @soak", async ({ page, console: server, cluster }) => {
+  server.standing = undefined;
+  const lost = cluster.hosts.slice(1);
+  const numbers = lost.map((host) => host.number);
+  await labAsync(["kill", ...numbers]);
+  const operation = await server.api.begin("rescue_cluster", { cluster: cluster.id, unfenced: lost.map((host) => host.id) });
+  const reaches = (state: string) => until(state, 180, async () => (await server.api.get(`/operations/${operation}`)).summary.state === state);
+  await reaches("waiting");
+  await labAsync(["start", ...numbers]);
+
+  await logIn(page, server.logins.admin);
+  await followFromList(page, "have quorum again");
+  await expect(banner(page)).toContainText("Quorum has returned");
+  await shots(page, "banner-old-quorum");
+  await press(page, "View operation");
+  await page.getByRole("button", { name: "Roll back" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
+  await reaches("unwound");
+  await server.api.healthy(cluster.name);
 });
 
 test("a paused operation is retried from the banner @soak", async ({ page, console: server, cluster }) => {

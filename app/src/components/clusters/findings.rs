@@ -49,10 +49,11 @@ pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
     }
 }
 
-/// Returns the finding's title. The ID of a paused operation is omitted, because the finding's evidence text describes
+/// Returns the finding's title. The ID of an operation is omitted, because the finding's evidence text describes
 /// the operation better.
 pub(crate) fn title(finding: &Finding) -> String {
-    if finding.code == FindingCode::OperationPaused { finding.code.title().to_owned() } else { finding.title() }
+    let is_operation = matches!(finding.code, FindingCode::OperationPaused | FindingCode::SplitBrain);
+    if is_operation { finding.code.title().to_owned() } else { finding.title() }
 }
 
 /// The page with the details of a finding, and the text of a link to it.

@@ -105,6 +105,13 @@ pub(crate) fn row(pending: &PendingOperation, severity: Memo<Option<Severity>>, 
     banner_row(tone, title, text, vec![continue_button(pending, variant), link])
 }
 
+/// Replaces the row of a quorum recovery that must not continue.
+pub(crate) fn old_quorum_row(id: &OperationId, variant: ButtonVariant) -> AnyView {
+    let text = "The excluded members accept writes again. Roll back the recovery to keep all data.";
+    let link = link_button(variant, routes::operation(id), "View operation");
+    banner_row(memo(|| Tone::Bad), "Quorum has returned".into_any(), text.to_owned(), vec![link])
+}
+
 /// Retries a paused operation, or continues a waiting operation after a confirmation.
 pub(crate) fn continue_button(pending: &PendingOperation, variant: ButtonVariant) -> AnyView {
     let Some(label) = pending.button.clone() else { return ().into_any() };

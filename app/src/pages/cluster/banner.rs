@@ -12,6 +12,7 @@ use crate::live::ClusterSignal;
 use leptos::prelude::*;
 use quorate_domain::clusters::HealthLevel;
 use quorate_domain::clusters::banner::{Banner, BannerRow, PendingOperation};
+use quorate_domain::monitoring::findings::has_old_quorum_returned;
 
 /// The unfinished operation of the page's cluster, as page context.
 #[derive(Clone, Copy)]
@@ -25,6 +26,10 @@ impl CurrentOperation {
 
 pub(super) fn panel(view: ClusterSignal) -> AnyView {
     let (findings, operation) = (Findings::get(), expect_context::<CurrentOperation>().0);
+    let polled = view.clone();
+    let has_old_quorum = memo(move || {
+        operation.get().is_some_and(|pending| polled.with(|view| has_old_quorum_returned(&pending.summary, view)))
+    });
     let has_fault = memo(move || view.with(|v| v.health_reason().level() != HealthLevel::Healthy));
     let banner = memo(move || {
         let summary = operation.get().map(|pending| pending.summary);
@@ -43,7 +48,10 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         match row {
             BannerRow::Finding(status) => findings.row(status, variant),
             BannerRow::Operation => {
-                let row = move || Some(pending_operation::row(&operation.get()?, severity, variant));
+                let row = move || match has_old_quorum.get() {
+                    true => Some(pending_operation::old_quorum_row(&operation.get()?.summary.id, variant)),
+                    false => Some(pending_operation::row(&operation.get()?, severity, variant)),
+                };
                 view! { {move || row()} }.into_any()
             }
         }

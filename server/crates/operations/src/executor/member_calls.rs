@@ -168,8 +168,7 @@ impl StepExecutor {
     }
 
     pub(super) async fn check_no_newer_data(&self, names: &[String]) -> Result<Result<(), CallError>, OperationError> {
-        let start = self.planner.clusters.recovery_start(&self.task.operation).await;
-        let start = start.map_err(|error| OperationError::Call(error.into()))?;
+        let start = self.planner.clusters.recovery_start(&self.task.operation).await?;
         let (Some(cluster), Some((started_at, recovered))) = (&self.task.cluster, start) else { return Ok(Ok(())) };
 
         let members = self.planner.clusters.last_known_members(cluster);

@@ -11,7 +11,7 @@ pub(super) fn outdates_record(operation: &OperationSummary) -> bool {
 }
 
 /// The recovered members are closed to clients, so a quorum without them is that of the excluded members.
-pub(super) fn has_old_quorum_returned(restore: &OperationSummary, view: &ClusterView) -> bool {
+pub fn has_old_quorum_returned(restore: &OperationSummary, view: &ClusterView) -> bool {
     Kind::parse(&restore.kind) == Some(Kind::RescueCluster)
         && restore.state == OperationState::Waiting
         && view.tolerance.has_quorum()
