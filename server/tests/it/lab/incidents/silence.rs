@@ -19,7 +19,7 @@ impl LabCluster {
     /// Writes seven keys to the second and third member, and cuts their power once the console has polled the result.
     async fn write_and_lose_the_majority(&self) {
         let script = "for i in $(seq 7); do /root/client/etcdctl put /late/$i x -w json; done | tail -n 1";
-        let response: Value = serde_json::from_str(&self.exec(1, script).await).unwrap();
+        let response: Value = serde_json::from_str(&self.exec(1, script).await).expect("a JSON response");
         let revision = response["header"]["revision"].to_string();
         let is_polled = |view: &Value| view["members"].items().any(|member| member["status"]["revision"] == revision);
         self.env.app.wait_for(&format!("/clusters/{}", self.id), is_polled).await;
