@@ -36,7 +36,7 @@ impl Planner {
         }
     }
 
-    async fn boot_faults(
+    pub(crate) async fn boot_faults(
         &self,
         cluster: &ClusterId,
         name: &str,

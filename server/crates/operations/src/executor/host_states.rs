@@ -34,7 +34,10 @@ impl StepExecutor {
                 Err(error) => Err(error.into()),
             },
             HostState::WouldBoot { cluster, member, accepted, .. } => {
-                require_no_failure(self.planner.boot_checks(cluster, member, accepted).await)
+                // A check that was interrupted has found no fault, and is safe to repeat.
+                let interrupted =
+                    |error| OperationError::MemberDown(CallError::context("cannot check the next boot", error));
+                require_no_failure(self.planner.boot_faults(cluster, member, accepted).await.map_err(interrupted)?)
             }
             HostState::Rejoined { id, cluster, member } => {
                 let result = self.check_rejoined(cluster, member).await;

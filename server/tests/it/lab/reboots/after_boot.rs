@@ -54,6 +54,22 @@ async fn soak_reboot_pauses_for_a_one_way_peer_link_and_for_a_lost_client_rule()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_interrupted_boot_check_is_repeated() {
+    let mut cluster = LabCluster::with_members(3).await;
+    let leader = cluster.leader_index().await;
+    let fail_once = r#"case "$*" in *unless_stopped=*) rm /root/fail && exit 1 ;; esac; exec /usr/bin/timeout "$@""#;
+    cluster.env.lab.fake_program(cluster.host(leader), "timeout", fail_once).await;
+    // Open shells remember the path of the real program.
+    cluster.env.app.restart().await;
+
+    // The leader reboots last.
+    let operation = cluster.env.app.start_operation("reboot_hosts", cluster.params()).await;
+    cluster.exec(leader, "touch /root/fail").await;
+    cluster.env.app.wait_and_assert_state(&operation, "done").await;
+    cluster.exec(leader, "test ! -e /root/fail").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_old_disk_or_older_data_after_a_boot_keeps_the_lock() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let ctl = cluster.admin_ctl();
