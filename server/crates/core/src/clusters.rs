@@ -21,10 +21,9 @@ use crate::permit::{Permit, act};
 use quorate_domain::clusters::listeners::{is_reachable_only_locally, resolve_listener_url};
 use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, ConnectionMode, Layout, client_url};
 use quorate_domain::operations::OutputLine;
-use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
+use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_etcd::{Access, MemberEndpoint};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 const MAX_EVENTS: u32 = 200;
@@ -104,13 +103,6 @@ impl Clusters {
 
 fn container_of<'a>(cluster: &'a ClusterRecord, member: &MemberAddress) -> Option<&'a Layout> {
     cluster.members.iter().find(|recorded| recorded.name == member.name)?.layout.if_reached_in_container()
-}
-
-impl Clusters {
-    /// The extra time that a tunnel to a member on this host can need.
-    pub(crate) fn distance_allowance(&self, host: Option<&HostId>) -> Duration {
-        self.hosts.pool().map(|pool| pool.distance_allowance(host)).unwrap_or_default()
-    }
 }
 
 /// Resolves member endpoints for the poller.

@@ -21,7 +21,7 @@ use tonic::transport::{Channel, Endpoint};
 
 const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The deadline of a request on a new connection, including the TLS handshake.
+/// The deadline of a request on a new direct connection, including the TLS handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A tunnel to a container needs several SSH round trips and a query of the engine.
@@ -65,10 +65,18 @@ impl MemberClient {
 
     /// Connects now if the transport is a tunnel, which can take longer than the deadline of a request. The next
     /// request reports a failure.
-    pub async fn open_tunnel(&self, extra_time: Duration) {
+    pub async fn open_tunnel(&self) {
         if self.shared.endpoint.via != EndpointTransport::Direct {
             let channel = self.state().channel.clone();
-            has_leader(&channel, TUNNEL_TIMEOUT + extra_time).await;
+            has_leader(&channel, self.first_response_timeout()).await;
+        }
+    }
+
+    /// The deadline of a request on a new connection.
+    fn first_response_timeout(&self) -> Duration {
+        match &self.shared.endpoint.via {
+            EndpointTransport::Direct => PROBE_TIMEOUT,
+            tunnel => TUNNEL_TIMEOUT + tunnel.allowance(),
         }
     }
 
@@ -160,7 +168,7 @@ impl MemberClient {
     /// reports the cause.
     pub async fn probe_new_connection(&self) {
         let generation = self.state().generation;
-        let result = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/version")).await;
+        let result = with_deadline(self.first_response_timeout(), http::get(&self.shared.endpoint, "/version")).await;
         if result.is_err_and(|error| error.is_unresponsive()) {
             self.reconnect(generation);
         }
@@ -173,7 +181,7 @@ impl MemberClient {
 
     /// Whether the member serves the v2 API and has keys there. Snapshots do not contain them.
     pub async fn has_v2_keys(&self) -> bool {
-        let body = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/v2/keys")).await;
+        let body = with_deadline(self.first_response_timeout(), http::get(&self.shared.endpoint, "/v2/keys")).await;
         let listing = body.ok().and_then(|body| serde_json::from_str::<serde_json::Value>(&body).ok());
         // Error code 110 means that v2 authentication is enabled, so the v2 store is in use.
         listing.is_some_and(|listing| listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)

@@ -31,7 +31,20 @@ pub enum EndpointTransport {
     Direct,
     /// Through a Unix socket that is forwarded to the member, for example over SSH. The URL then only identifies the
     /// member.
-    Unix(PathBuf),
+    Unix {
+        path: PathBuf,
+        /// The extra time that each new connection can need, because the host is distant.
+        allowance: Duration,
+    },
+}
+
+impl EndpointTransport {
+    pub(crate) fn allowance(&self) -> Duration {
+        match self {
+            Self::Direct => Duration::ZERO,
+            Self::Unix { allowance, .. } => *allowance,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -48,7 +61,7 @@ impl MemberEndpoint {
     }
 
     pub fn unix(url: impl Into<String>, path: impl Into<PathBuf>) -> Self {
-        Self { url: url.into(), via: EndpointTransport::Unix(path.into()), access: Access::default() }
+        Self { via: EndpointTransport::Unix { path: path.into(), allowance: Duration::ZERO }, ..Self::direct(url) }
     }
 
     #[must_use]
@@ -98,7 +111,8 @@ impl MemberEndpoint {
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(2 * WINDOW_BYTES)
             .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT))
+            // A tunnel accepts a connection before it reaches the member, so the first ping can wait for that.
+            .keep_alive_timeout(PING_TIMEOUT + self.via.allowance()))
     }
 
     /// Creates a channel that connects on its first call. Requires a Tokio runtime.
@@ -133,7 +147,9 @@ impl MemberEndpoint {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let secure = uri.scheme_str() == Some("https");
         let stream: std::io::Result<Box<dyn Stream>> = match &self.via {
-            EndpointTransport::Unix(path) => UnixStream::connect(path).await.map(|s| Box::new(s) as Box<dyn Stream>),
+            EndpointTransport::Unix { path, .. } => {
+                UnixStream::connect(path).await.map(|s| Box::new(s) as Box<dyn Stream>)
+            }
             EndpointTransport::Direct => {
                 let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
                 connect(&host, port).await

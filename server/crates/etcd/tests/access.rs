@@ -46,7 +46,8 @@ async fn wrong_tls_credentials_give_clear_errors() {
     // The certificate contains only the IP address.
     let (_, port) = url.rsplit_once(':').expect("a port");
     let mut hostname_endpoint = MemberEndpoint::direct(format!("https://localhost:{port}"));
-    hostname_endpoint.via = quorate_etcd::EndpointTransport::Unix("/nowhere".into());
+    hostname_endpoint.via =
+        quorate_etcd::EndpointTransport::Unix { path: "/nowhere".into(), allowance: Default::default() };
     assert!(MemberClient::connect(&hostname_endpoint).is_err(), "https without a CA");
     let plain = EtcdCluster::start(1).await;
     let message =

@@ -1,12 +1,14 @@
 //! The client against real etcd processes. Deadlines are asserted by the kind of error, never by elapsed time.
 
 use quorate_etcd::etcd_client::{Txn, TxnOp};
-use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id};
+use quorate_etcd::{Consistency, EndpointTransport, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION};
 use quorate_testkit::until::until;
+use std::path::Path;
 use std::time::Duration;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpStream, UnixListener};
+use tokio::task::JoinHandle;
 
 const KEY: &[u8] = b"/quorate/canary/test";
 
@@ -160,19 +162,44 @@ async fn client_reconnects_after_a_member_restart() {
     .await;
 }
 
+/// Like an SSH tunnel, it accepts each connection at once, and reaches the first member only after `delay`.
+fn start_tunnel(cluster: &EtcdCluster, path: &Path, delay: Duration) -> JoinHandle<()> {
+    let address = cluster.member(0).client_url().trim_start_matches("http://").to_owned();
+    let listener = UnixListener::bind(path).expect("socket");
+    tokio::spawn(async move {
+        while let Ok((mut local, _)) = listener.accept().await {
+            let address = address.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                copy_bidirectional(&mut local, &mut TcpStream::connect(address).await?).await
+            });
+        }
+    })
+}
+
+#[tokio::test]
+async fn soak_connection_through_a_slow_tunnel_is_kept() {
+    let cluster = EtcdCluster::start(1).await;
+    let dir = tempfile::tempdir().expect("directory");
+    let path = dir.path().join("tunnel");
+    let (delay, deadline) = (Duration::from_secs(11), Duration::from_secs(5));
+    start_tunnel(&cluster, &path, delay);
+    let via = EndpointTransport::Unix { path, allowance: 2 * delay };
+    let client = MemberClient::connect(&MemberEndpoint { via, ..cluster.endpoint(0) }).expect("client");
+
+    client.open_tunnel().await;
+    client.status(deadline).await.expect("the keep-alive waits for the tunnel");
+
+    client.probe_new_connection().await;
+    client.status(deadline).await.expect("the probe waits for the tunnel");
+}
+
 #[tokio::test]
 async fn connects_through_a_unix_socket() {
     let cluster = EtcdCluster::start(1).await;
     let dir = tempfile::tempdir().expect("directory");
     let path = dir.path().join("tunnel");
-    let target = cluster.member(0).client_url().trim_start_matches("http://").to_owned();
-    let listener = UnixListener::bind(&path).expect("socket");
-    let tunnel = tokio::spawn(async move {
-        while let Ok((mut local, _)) = listener.accept().await {
-            let mut remote = TcpStream::connect(&target).await.expect("etcd");
-            tokio::spawn(async move { copy_bidirectional(&mut local, &mut remote).await });
-        }
-    });
+    let tunnel = start_tunnel(&cluster, &path, Duration::ZERO);
     let url = cluster.member(0).client_url();
     let client = MemberClient::connect(&MemberEndpoint::unix(url, &path)).expect("client");
     assert_eq!(client.status(CALL_TIMEOUT).await.expect("status").member_id, cluster.id(0).await);

@@ -102,7 +102,7 @@ impl Planner {
         // For a nearby host, this would only delay the result when the host has just died.
         let allowance = self.pool.distance_allowance(member.host.as_ref());
         if member.container.is_some() || !allowance.is_zero() {
-            client.open_tunnel(allowance).await;
+            client.open_tunnel().await;
         }
 
         open_clients::keep(cluster, member, &client);

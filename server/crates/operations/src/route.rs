@@ -34,7 +34,7 @@ pub async fn transport(
     if let Some(service) = container.and_then(ContainerService::of) {
         let target = TunnelTarget::Namespace { find_pid: service.run(&["pid"]).argv, port: split_url(url)?.1 };
         let host = host.ok_or("the container's host is not registered")?.await?;
-        return Ok(EndpointTransport::Unix(host.tunnel_to(target).await?));
+        return tunnel(&host, target).await;
     }
 
     let (host, (address, port)) = match (connection_mode, host, split_url(url)) {
@@ -48,7 +48,11 @@ pub async fn transport(
     }
     let host = host.await?;
     let destination = tunnel_destination(&host, &address).await;
-    host.tunnel(&destination, port).await.map(EndpointTransport::Unix).map_err(CallError::from)
+    tunnel(&host, TunnelTarget::Port(destination, port)).await
+}
+
+async fn tunnel(host: &Arc<Host>, target: TunnelTarget) -> Result<EndpointTransport, CallError> {
+    Ok(EndpointTransport::Unix { path: host.tunnel_to(target).await?, allowance: host.distance_allowance() })
 }
 
 /// The console's address on its route to the IP address `to`. Sends no packet.

@@ -34,6 +34,9 @@ const MAX_SESSIONS: usize = 8;
 
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(70);
 const ROUND_TRIPS_PER_LOGIN: u32 = 10;
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
+/// A login, a relay that waits for other relays, and TLS.
+const ROUND_TRIPS_PER_TUNNEL: u32 = 25;
 /// How much longer than its deadline a command may wait for a free session.
 const SESSION_ALLOWANCE: Duration = Duration::from_secs(60);
 
@@ -184,6 +187,11 @@ impl Host {
 
     pub(crate) fn is_distant(&self) -> bool {
         self.round_trip() >= DISTANT_ROUND_TRIP
+    }
+
+    /// The time that a timeout must add for a login and a tunnel to this host. It is zero unless the host is distant.
+    pub fn distance_allowance(&self) -> Duration {
+        if self.is_distant() { self.round_trip().min(MAX_ROUND_TRIP) * ROUND_TRIPS_PER_TUNNEL } else { Duration::ZERO }
     }
 
     pub(crate) fn round_trip(&self) -> Duration {

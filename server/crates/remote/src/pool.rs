@@ -26,9 +26,6 @@ use tokio::time::timeout;
 /// The maximum length of the runtime directory's path. A Unix socket path is limited to 107 bytes, and ssh appends 17
 /// while binding.
 const MAX_RUNTIME_DIR_PATH_BYTES: usize = 64;
-const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
-/// A login, a relay that waits for other relays, and TLS.
-const ROUND_TRIPS_PER_TUNNEL: u32 = 25;
 
 /// The SSH connections of one console. Cheap to clone.
 #[derive(Clone)]
@@ -107,11 +104,10 @@ impl HostPool {
         hosts.get(id).map(|host| host.round_trip()).filter(|round_trip| !round_trip.is_zero())
     }
 
-    /// The time that a timeout must add for a login and a tunnel to this host. It is zero unless the host is distant.
+    /// See [`Host::distance_allowance`]. It is zero for an unknown host.
     pub fn distance_allowance(&self, id: Option<&HostId>) -> Duration {
         let hosts = self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner);
-        let host = id.and_then(|id| hosts.get(id)).filter(|host| host.is_distant());
-        host.map_or(Duration::ZERO, |host| host.round_trip().min(MAX_ROUND_TRIP) * ROUND_TRIPS_PER_TUNNEL)
+        id.and_then(|id| hosts.get(id)).map_or(Duration::ZERO, |host| host.distance_allowance())
     }
 
     /// Returns the host keys that `target` offers, Ed25519 first. Only its jump hosts need pinned keys.

@@ -138,7 +138,7 @@ impl Keys {
         for member in voters_by_preference(&view, avoid).into_iter().take(MAX_ATTEMPTS) {
             let problem = match self.member_key_client(&record, member).await {
                 Ok(client) => {
-                    client.member().open_tunnel(self.clusters.distance_allowance(member.host.as_ref())).await;
+                    client.member().open_tunnel().await;
                     match client.member().status(PROBE_TIMEOUT).await {
                         Err(error) if error.is_unresponsive() => {
                             client.mark_unreachable();

@@ -144,7 +144,7 @@ impl MemberLink {
             let task = tokio::spawn(async move {
                 let endpoint = endpoints.endpoint(&record, &address).await?;
                 let client = MemberClient::connect(&endpoint).map_err(|e| e.to_string())?;
-                client.open_tunnel(Duration::ZERO).await;
+                client.open_tunnel().await;
                 Ok(client)
             });
             let joined = async move { task.await.unwrap_or_else(|e| Err(format!("the connection task failed: {e}"))) };

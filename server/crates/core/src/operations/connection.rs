@@ -115,7 +115,7 @@ impl Operations {
         let endpoint = timeout(PROBE_TIMEOUT, self.clusters.endpoint(record, &address)).await;
         let endpoint = endpoint.map_err(|_| "the connection to the host timed out".to_owned())??;
         let client = MemberClient::connect(&endpoint.with_access(access.clone()))?;
-        client.open_tunnel(self.clusters.distance_allowance(member.host.as_ref())).await;
+        client.open_tunnel().await;
         let status = client.status(PROBE_TIMEOUT).await?;
         let expected_id = view.cluster_id_hex.as_deref().and_then(|hex| u64::from_str_radix(hex, 16).ok());
         if expected_id.is_some_and(|expected_id| expected_id != status.cluster_id) {
