@@ -31,7 +31,8 @@ macro_rules! select {
             "SELECT id, name, address, port, login, jump, login_key, labels, elevation, sudo_secret, trust, contact, facts, created_at,
                  (SELECT json_group_array(c.id ORDER BY c.created_at, c.id)
                      FROM clusters c WHERE c.id IN (SELECT cluster FROM cluster_members WHERE host = hosts.id)) AS clusters,
-                 (SELECT operation FROM operation_hosts WHERE host = hosts.id AND held = 1) AS operation
+                 (SELECT operation FROM operation_hosts INDEXED BY claim_of_host
+                     WHERE host = hosts.id AND held = 1) AS operation
              FROM hosts ",
             $tail
         ))

@@ -58,7 +58,8 @@ async fn fetch_blocking_lock_holders(
 ) -> Result<Vec<OperationId>> {
     let scope = lock_scope(db, host, kind, cluster).await?;
     let query = sqlx::query(
-        "SELECT operation FROM operation_hosts WHERE host = ?1 AND held = 1 AND (?2 = '' OR scope IN ('', ?2))",
+        "SELECT operation FROM operation_hosts INDEXED BY claim_of_host
+         WHERE host = ?1 AND held = 1 AND (?2 = '' OR scope IN ('', ?2))",
     );
     let rows = db.all(query.bind(host.as_str()).bind(scope), READ_ACTION).await?;
     rows.iter().map(|row| row.parsed("operation")).collect()
