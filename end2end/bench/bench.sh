@@ -20,11 +20,13 @@ if [[ " ${names[*]} " = *" snapshots "* && ! -x /usr/sbin/nginx ]] && ! have ngi
 fi
 mkdir -p target/bench
 trap '[[ $("$LAB_SH" owner) != "$OWNER" ]] || lab "$OWNER" down' EXIT
-lab_up "$OWNER" 3
-lab "$OWNER" mirror
 [[ " ${names[*]} " != *" static-pods "* ]] || end2end/setup/tools.sh static-pods
 failed=0
 for name in "${names[@]}"; do
+  # Members that the previous benchmark left running would take CPU time from this one.
+  lab "$OWNER" down
+  lab_up "$OWNER" 3
+  lab "$OWNER" mirror
   QUORATE_BIN=$TOP/target/release/quorate node "end2end/bench/$name.mjs" || failed=1
 done
 exit $failed
