@@ -114,6 +114,7 @@ async fn metric_facts(fixture: &ClusterFixture) -> Facts {
     let _stream = browser.get("/events").header("accept", "text/event-stream").send().await.unwrap();
     let scrape = async || fixture.http.get(fixture.app.url("/metrics")).send().await.unwrap().text().await.unwrap();
     until("the TLS metric appears", async || scrape().await.contains("quorate_tls_")).await;
+    until("the first finding appears", async || scrape().await.contains("quorate_finding{")).await;
     let mut facts = Facts::new();
     for line in scrape().await.lines() {
         if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
