@@ -3,7 +3,7 @@
 use proc_macro::TokenStream;
 use quote::{ToTokens, format_ident, quote};
 use syn::visit_mut::{self, VisitMut};
-use syn::{FnArg, ImplItem, ImplItemFn, ItemImpl, Pat, ReturnType, Signature, Visibility, parse_quote};
+use syn::{FnArg, ImplItem, ImplItemFn, ItemImpl, Pat, ReceiverKind, ReturnType, Signature, Visibility, parse_quote};
 
 /// Makes the async methods of an inherent `impl` block return boxed futures, as `async_trait` does for a trait.
 ///
@@ -29,7 +29,7 @@ fn wrap(method: &mut ImplItemFn) -> Option<ImplItem> {
 
     let arguments = signature.inputs.iter_mut().enumerate().map(|(index, input)| match input {
         FnArg::Receiver(receiver) => {
-            receiver.mutability = receiver.mutability.filter(|_| receiver.reference.is_some());
+            receiver.mutability = None;
             receiver.self_token.to_token_stream()
         }
         FnArg::Typed(argument) => {
@@ -74,10 +74,11 @@ struct NameLifetimes {
 
 impl VisitMut for NameLifetimes {
     fn visit_receiver_mut(&mut self, receiver: &mut syn::Receiver) {
-        if let Some((_, lifetime)) = &mut receiver.reference {
-            *lifetime = Some(parse_quote!('call));
+        match &mut receiver.kind {
+            ReceiverKind::Reference(_, lifetime, _) => *lifetime = Some(parse_quote!('call)),
+            ReceiverKind::Typed(_, receiver_type) => self.visit_type_mut(receiver_type),
+            _ => {}
         }
-        self.visit_type_mut(&mut receiver.ty);
     }
 
     fn visit_type_reference_mut(&mut self, reference: &mut syn::TypeReference) {
@@ -97,5 +98,5 @@ impl VisitMut for NameLifetimes {
     // The lifetimes in `Fn(&T)` and `fn(&T)` are not the method's.
     fn visit_parenthesized_generic_arguments_mut(&mut self, _: &mut syn::ParenthesizedGenericArguments) {}
 
-    fn visit_type_bare_fn_mut(&mut self, _: &mut syn::TypeBareFn) {}
+    fn visit_type_fn_ptr_mut(&mut self, _: &mut syn::TypeFnPtr) {}
 }
