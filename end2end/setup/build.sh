@@ -8,14 +8,17 @@ release=(--release --config server/package/profile.toml --features jemalloc --bi
 
 build_frontend() { cargo ${wasm:+"$wasm"} build -p quorate-frontend --target wasm32-unknown-unknown --profile "$@"; }
 
-# Without -p, and with --examples, cargo resolves the same features as for the tests, so that all builds share their dependencies.
-build_programs() { cargo build --examples "${@/#/--bin=}"; }
+# With --examples, cargo resolves the same features as for the tests, so that all builds share their dependencies.
+build_native() { cargo build --examples "$@"; }
 
-# The frontend's crates compile one after another, which leaves a core idle. These tests do not need the site.
-build_first_tests() { [[ $mode != tests ]] || cargo build -p quorate-operations "${ALL_FEATURES[@]}" --tests >&2; }
+# The server embeds the site. Its libraries do not, so they can compile while the frontend's long chain leaves a core idle.
+build_bundler_and_libraries() {
+  local libraries=(-p quorate-core -p quorate-app --lib)
+  [[ $mode != site ]] || libraries=()
+  build_native "${ALL_FEATURES[@]}" --bin quorate-bundle "${libraries[@]}" >&2
+}
 
 bundle() { # bundle PROFILE [OPTION]
-  (lint_while_compiling && build_programs quorate-bundle)
   target/debug/quorate-bundle --wasm "target/wasm32-unknown-unknown/$1/quorate_frontend.wasm" "${@:2}"
 }
 
@@ -31,15 +34,15 @@ pin_toolchain
 wasm=$(end2end/setup/toolchain.sh)
 
 if [[ $mode = release || $mode = bench ]]; then
-  unset RUSTC_WORKSPACE_WRAPPER
+  build_native --bin quorate-bundle
+  use_private_build
   # jemalloc aborts on a kernel with larger pages than at build time, and RHEL on arm64 can have 64 KiB.
   [[ $(uname -m) != aarch64 ]] || export JEMALLOC_SYS_WITH_LG_PAGE=16
   build_frontend wasm-release
   bundle wasm-release
 else
-  lint_while_compiling
   # The pipe carries no data. Unlike a background job, each side receives Ctrl-C and can fail the script.
-  build_first_tests | build_frontend wasm-dev
+  build_bundler_and_libraries | build_frontend wasm-dev
   bundle wasm-dev --quick
 fi
 
@@ -48,9 +51,9 @@ case $mode in
   release) cargo build "${release[@]}" ;;
   bench) cargo build "${release[@]}" --bin list --bin many_clusters --bin put --bin seed ;;
   tests)
-    [[ -n ${RUSTC_WORKSPACE_WRAPPER:-} ]] || die "clippy not found; run 'rustup component add clippy'"
+    clippy-driver --version >/dev/null || die "clippy not found; run 'rustup component add clippy'"
     cargo build --tests --bins --keep-going
     deny_warnings cargo build --tests --bins
     deny_warnings build_frontend wasm-dev ;;
-  *) build_programs quorate ;;
+  *) build_native --bin quorate ;;
 esac

@@ -28,9 +28,8 @@ pin_toolchain() {
   fi
 }
 
-lint_while_compiling() {
-  if clippy-driver --version &>/dev/null; then export RUSTC_WORKSPACE_WRAPPER=$TOP/end2end/setup/clippy-rustc.sh; fi
-}
+# Without the wrapper of .cargo/config.toml, Cargo cannot tell two checkouts apart, so they must not share a build directory.
+use_private_build() { export RUSTC_WORKSPACE_WRAPPER='' CARGO_BUILD_BUILD_DIR='{workspace-root}/target'; }
 
 # Selecting these packages gives any other package the features that it has in a build of the whole workspace.
 ALL_FEATURES=(-p quorate-all-features -p quorate-bundle)

@@ -4,6 +4,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 end2end/setup/packages.sh build
 pin_toolchain
+use_private_build
 cargo fmt --all --check
 end2end/setup/lint-scripts.sh
 end2end/setup/lint-manifests.sh

@@ -9,6 +9,7 @@ pin_toolchain
 end2end/setup/tools.sh mutants
 
 # A changed rule must never reach a shared build directory.
-unset CARGO_BUILD_BUILD_DIR CARGO_TARGET_DIR
+use_private_build
+unset CARGO_TARGET_DIR
 mkdir -p target
 exec cargo mutants --package quorate-domain --output target ${filter:+--re "$filter"}

@@ -25,5 +25,4 @@ end2end/setup/tools.sh nextest
 etcd_releases_without_lab
 [[ $crate != server ]] || end2end/setup/build.sh site
 
-lint_while_compiling
 exec cargo nextest run --profile unit -p "$package" "${ALL_FEATURES[@]}" "${targets[@]}" ${filter:+"$filter"}

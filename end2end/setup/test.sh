@@ -63,7 +63,6 @@ unpack_binary() {
 }
 
 pin_toolchain
-lint_while_compiling
 case $RUN in
   check|test-unit)
     only_one "$RUN"
