@@ -223,7 +223,7 @@ try {
     directory, now: Date.now(), password, totp_key: totpKey, token, approver_token: approverToken, audit_head: head,
     encrypted_values: Number(/\d+/.exec(cli(["secrets", "rotate", "--data-dir", directory]))[0]),
     etcd_flags: etcdFlags, etcd_url: etcdUrl, cluster, snapshot: plain,
-    console_backup: `${directory}/${readdirSync(directory, { recursive: true }).find((file) => /console-[^/]*\.db$/.test(file))}`,
+    console_backup: `${directory}/${readdirSync(directory, { recursive: true }).find((file) => /console-[^/]*\.db\.gz$/.test(file))}`,
     key_export: keyExport, key_undo: responses[`${keys}/undos`].find((undo) => undo.before).id,
     paused_import: paused, paused_install: install, approval, ca, webhook, metric_points: points,
     continuous_backup: continuous, responses, downloads,
