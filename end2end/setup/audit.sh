@@ -3,6 +3,7 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 end2end/setup/packages.sh build
+pin_toolchain
 end2end/setup/tools.sh deny
 cargo deny check bans licenses sources
 if timeout 120 cargo deny fetch db 2>/dev/null; then

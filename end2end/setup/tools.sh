@@ -38,6 +38,12 @@ install_mutants() {
   CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --quiet --debug --root "$TOOLS-mutants" cargo-mutants@27.1.0
 }
 
+# Later releases can need a newer Rust than the project's.
+install_deny() {
+  say "installing cargo-deny"
+  CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --quiet --debug --root "$TOOLS-deny" cargo-deny@0.22.3
+}
+
 install_nfpm() {
   have go || die "nfpm not found; install it from https://nfpm.goreleaser.com, or install Go 1.25 or later to build it"
   say "installing nfpm"
@@ -105,7 +111,7 @@ for tool in "$@"; do
   case $tool in
     nextest) have cargo-nextest || install_nextest ;;
     actionlint) have actionlint || install_actionlint ;;
-    deny) have cargo-deny || { say "installing cargo-deny"; cargo install --locked --quiet cargo-deny; } ;;
+    deny) have cargo-deny || install_deny ;;
     mutants) have cargo-mutants || install_mutants ;;
     nfpm) have nfpm || install_nfpm ;;
     ansible) have ansible-inventory || apt_install ansible-core ;;
