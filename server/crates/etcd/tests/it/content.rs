@@ -81,7 +81,7 @@ async fn content_digest_ignores_page_size_and_detects_every_change() {
 }
 
 #[tokio::test]
-async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
+async fn soak_restored_cluster_has_the_snapshot_content_at_its_first_revision() {
     for (bump, version) in [(None, "3.5.16"), (Some(1000), "3.5.16"), (Some(1000), "3.5.30")] {
         let mut etcd = EtcdCluster::start_version(version, 1).await;
         write_test_keys(&etcd.client(0)).await;

@@ -132,7 +132,7 @@ async fn certificate_common_name_is_the_user_when_auth_is_enabled() {
 }
 
 #[tokio::test]
-async fn member_without_quorum_reports_status_without_a_login() {
+async fn soak_member_without_quorum_reports_status_without_a_login() {
     let mut cluster = EtcdCluster::start_version(ETCD_3_6, 2).await;
     let id = cluster.id(0).await;
     let login = cluster.enable_auth(0).await;
