@@ -65,7 +65,7 @@ export async function startConsole({ dataDir, port, log = "inherit", args = [], 
     stdio: ["ignore", log, log],
     // A group of its own: a terminal's Ctrl-C goes to whoever started it, who then stops it once and in order.
     detached: true,
-    env: { ...process.env, ...env },
+    env: { ...process.env, QUORATE_TEST_IGNORE_RELEASE_LIST_AGE: "1", ...env },
   });
   const ended = new Promise((resolve) => child.once("exit", (code, signal) => resolve(signal ?? code)));
   let gone;

@@ -124,6 +124,7 @@ fn config(settings: &Settings) -> Config {
     config.heartbeat_url = settings.heartbeat_url.clone().map(Into::into);
     config.aws_chain = aws_chain(&settings.aws_credential_buckets);
     config.abort_after_log_entries = abort_after_log_entries_from_env();
+    config.report_old_release_list = std::env::var_os("QUORATE_TEST_IGNORE_RELEASE_LIST_AGE").is_none();
     config
 }
 

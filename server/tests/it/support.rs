@@ -76,6 +76,8 @@ impl App {
         let mut config = Config::new(dir.path().to_owned());
         // Tests must not download releases from the internet.
         config.etcd_download_url = "http://127.0.0.1:1".into();
+        // Some tests set the clock to today.
+        config.report_old_release_list = false;
         config.audit_sinks = settings.audit_sinks().expect("sinks");
         // Provide static AWS keys and disable instance metadata, so that no test contacts a metadata service.
         let environment = [

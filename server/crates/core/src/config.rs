@@ -28,6 +28,8 @@ pub struct Config {
     /// Aborts the process after this many operation log entries, so that crash tests can stop at an exact point. Only
     /// debug builds can set it.
     pub abort_after_log_entries: Option<u32>,
+    /// Tests that run on the system clock turn this off, so that their results do not depend on the date.
+    pub report_old_release_list: bool,
     pub max_key_index_bytes: usize,
     pub max_total_key_index_bytes: usize,
     /// The size limit for stored key exports per cluster. A file that an operation writes may exceed the limit; no
@@ -52,6 +54,7 @@ impl Config {
             patroni_namespaces: Vec::new(),
             version: env!("CARGO_PKG_VERSION").into(),
             abort_after_log_entries: None,
+            report_old_release_list: true,
             max_key_index_bytes: 256 << 20,
             max_total_key_index_bytes: 1 << 30,
             max_key_file_bytes_per_cluster: 1 << 30,

@@ -20,5 +20,6 @@ pub(crate) async fn test_console() -> (TempDir, Console) {
 pub(crate) async fn console_in(dir: &Path) -> Console {
     let key = MasterKey::load_or_create(dir, None).expect("a key");
     let store = Store::open(dir, key).await.expect("a store");
-    Console::new(store, Arc::new(SystemClock), Config::new(dir.to_owned()))
+    let config = Config { report_old_release_list: false, ..Config::new(dir.to_owned()) };
+    Console::new(store, Arc::new(SystemClock), config)
 }

@@ -69,6 +69,7 @@ impl App {
             .env("QUORATE_ETCD_DOWNLOAD_URL", "http://127.0.0.1:1")
             // Most tests that take a host down expect the operation to pause.
             .env("QUORATE_REBOOT_WAIT_SECONDS", "0")
+            .env("QUORATE_TEST_IGNORE_RELEASE_LIST_AGE", "1")
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("log file"))

@@ -161,7 +161,7 @@ impl Monitoring {
             all.extend(current);
         };
         let (firing, records) = (self.firing_alerts(), self.records.borrow().clone());
-        let old_releases = release_list_finding(self.backups.now());
+        let old_releases = release_list_finding(self.backups.now()).filter(|_| self.config.report_old_release_list);
         for view in &views {
             let settings = settings.get(&view.id).unwrap_or(&defaults);
             let (schedule, known) = clusters.entry(view.id.clone()).or_default();

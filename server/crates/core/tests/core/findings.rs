@@ -4,9 +4,10 @@ use crate::support::{Fixture, HOUR, expect_problem};
 use quorate_core::{Actor, act};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
+use quorate_domain::etcd::version::RELEASE_DATA_DATE;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode, NewSilence, Severity};
-use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SnapshotId};
-use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SnapshotId, Timestamp};
+use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::until::{until, until_some};
 
 /// Advances the console's clock by `seconds`, evaluates the findings and returns all alerts.
@@ -183,4 +184,19 @@ async fn silences_follow_cluster_roles_and_are_audited() {
     let mut events = fixture.audit_events(&Actor::cli()).await;
     events.retain(|event| event.object == "orders" && event.detail.ends_with(": moving racks"));
     assert_eq!(events.iter().map(|event| event.action.as_str()).collect::<Vec<_>>(), ["silence.end", "silence.create"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_release_list_is_reported_unless_the_check_is_off() {
+    for report in [true, false] {
+        let etcd = EtcdCluster::start(1).await;
+        let fixture = Fixture::with_config(etcd, |config| config.report_old_release_list = report).await;
+        fixture.wait_until_healthy(1).await;
+
+        let list_date = Timestamp::from_utc_date(RELEASE_DATA_DATE).unwrap();
+        fixture.clock.advance(list_date.0 - fixture.console.now().0);
+        alerts_after(&fixture, 400 * 86_400).await;
+
+        assert_eq!(has_finding(&fixture, FindingCode::ReleaseListOutdated).await, report);
+    }
 }

@@ -92,6 +92,7 @@ impl Fixture {
         tx.commit().await.unwrap();
         link_etcd_binaries(dir.path(), VERSION);
         let mut config = config(&dir);
+        config.report_old_release_list = clock_override.is_none();
         configure(&mut config);
         let console_clock = clock_override.unwrap_or_else(|| Arc::new(clock.clone()));
         let console = Console::new(store.clone(), console_clock.clone(), config);
