@@ -10,7 +10,7 @@ use quorate_domain::auth::users::UserSummary;
 use quorate_domain::{Role, Scope, UserId};
 use quorate_server::serve;
 use quorate_server::settings::Settings;
-use quorate_store::{MasterKey, Store};
+use quorate_store::Store;
 use quorate_testkit::app::{App as Process, is_active};
 use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION, link_etcd_binaries};
 use quorate_testkit::json::{ValueExt, start_request_body};
@@ -384,8 +384,7 @@ pub async fn start_process(environment: &[(&str, &str)]) -> (TempDir, Process) {
 }
 
 pub async fn open_store(data_dir: &Path) -> Store {
-    let key = MasterKey::load_or_create(data_dir, None).expect("master key");
-    Store::open(data_dir, key).await.expect("store")
+    Store::open_for_test(data_dir).await
 }
 
 /// Returns the path and the lossily decoded content of every file under `dir`.

@@ -3,7 +3,7 @@
 
 use crate::clock::SystemClock;
 use crate::{Config, Console};
-use quorate_store::{MasterKey, Store};
+use quorate_store::Store;
 use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -18,8 +18,7 @@ pub(crate) async fn test_console() -> (TempDir, Console) {
 
 /// Opens a console on a data directory, including any existing data.
 pub(crate) async fn console_in(dir: &Path) -> Console {
-    let key = MasterKey::load_or_create(dir, None).expect("a key");
-    let store = Store::open(dir, key).await.expect("a store");
+    let store = Store::open_for_test(dir).await;
     let config = Config { report_old_release_list: false, ..Config::new(dir.to_owned()) };
     Console::new(store, Arc::new(SystemClock), config)
 }

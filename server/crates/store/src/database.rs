@@ -8,4 +8,5 @@ pub(crate) mod migrations;
 pub(crate) mod prune;
 pub(crate) mod reserve;
 pub(crate) mod restore;
+mod template;
 pub(crate) mod tx;

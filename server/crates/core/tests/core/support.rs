@@ -12,7 +12,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::KeyRule;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
 use quorate_domain::{ClusterId, Problem, Rights, Role, Scope, UserId};
-use quorate_store::{MasterKey, Store, StoreError, Tx};
+use quorate_store::{Store, StoreError, Tx};
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT, VERSION, link_etcd_binaries};
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
@@ -194,7 +194,7 @@ pub fn data_dir() -> TempDir {
 }
 
 pub async fn open_store(dir: &Path) -> Store {
-    Store::open(dir, MasterKey::load_or_create(dir, None).unwrap()).await.unwrap()
+    Store::open_for_test(dir).await
 }
 
 fn cluster_id() -> ClusterId {

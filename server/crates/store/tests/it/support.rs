@@ -26,7 +26,7 @@ pub struct Fixture {
 impl Fixture {
     pub async fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let store = open(dir.path()).await;
+        let store = Store::open_for_test(dir.path()).await;
         Self { dir, store }
     }
 
