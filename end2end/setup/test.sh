@@ -38,6 +38,11 @@ lint() {
 # Each new HTTPS client parses the system's CAs, which is slow in a debug build. Debian's directory repeats the bundle three times.
 with_ca_bundle() {
   local bundle=${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}
+  # Only soak tests download anything. The others need just a trust store that is not empty.
+  if [[ $RUN != soak && -f $bundle ]]; then
+    sed '/END CERTIFICATE/q' "$bundle" >target/one-ca.pem
+    bundle=$TOP/target/one-ca.pem
+  fi
   if [[ -f $bundle ]]; then env -u SSL_CERT_DIR SSL_CERT_FILE="$bundle" "$@"; else "$@"; fi
 }
 
