@@ -67,7 +67,7 @@ impl Api {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn audit_paging_filtering_and_export_agree_on_ten_thousand_rows() {
+async fn soak_audit_paging_filtering_and_export_agree_on_ten_thousand_rows() {
     let app = App::with_users().await;
     let actor = |n: i64| if n % 2 == 0 { "otto" } else { "berta" };
     append_records(&app, (0..10_000).map(|n| row(n, actor(n), "test.row", &format!("thing{n}")))).await;

@@ -151,7 +151,7 @@ async fn x509_v1_client_certificate_works_and_a_ca_as_server_certificate_gives_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn client_certificate_is_reported_until_it_is_reissued_or_retired() {
+async fn soak_client_certificate_is_reported_until_it_is_reissued_or_retired() {
     let mut cluster = AdoptedCluster::new().await;
     cluster.assert_rejected(Method::POST, "/client-certificates", json!({"name": "app"}), "rotate the CA").await;
     cluster.call_ok(Method::PUT, "/ca", ca_body(cluster.etcd.pki())).await;

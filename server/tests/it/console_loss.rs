@@ -65,7 +65,7 @@ async fn adopt(app: &App, name: &str, etcd: &EtcdCluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_is_backed_up_and_the_restored_console_offers_only_what_exists() {
+async fn soak_change_is_backed_up_and_the_restored_console_offers_only_what_exists() {
     let (offsite, etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
     let ((_dir, mut app), (_other_dir, other)) = tokio::join!(start_process(&[]), start_process(&[]));
     let cluster = adopt(&app, "orders", &etcd).await;
@@ -135,7 +135,7 @@ async fn new_console_discovers_snapshots_and_attaches_them_to_the_cluster_with_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_plan_checks_the_file_and_names_the_keys_that_it_needs() {
+async fn soak_restore_plan_checks_the_file_and_names_the_keys_that_it_needs() {
     let (offsite, etcd, (_dir, app)) =
         (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await, start_process(&[]).await);
     let (cluster, vault) = (adopt(&app, "orders", &etcd).await, add_storage(&app, offsite.path()).await);

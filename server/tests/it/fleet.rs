@@ -171,7 +171,7 @@ async fn metrics_endpoint_exports_cluster_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn database_size_trend_has_60_points_and_gains_a_sample_each_minute() {
+async fn soak_database_size_trend_has_60_points_and_gains_a_sample_each_minute() {
     let fixture = ClusterFixture::new(1).await;
     let point_counts = async || {
         let trend = fixture.get("/trend", &[("step", "60")]).await;

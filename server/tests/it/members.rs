@@ -8,7 +8,7 @@ use secrecy::ExposeSecret;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn learner_is_promoted_when_etcd_authentication_is_enabled() {
+async fn soak_learner_is_promoted_when_etcd_authentication_is_enabled() {
     // Use 3.5.30, which requires authentication for the Status RPC. The default release (3.5.16) reports a learner's
     // status without it.
     let mut etcd = EtcdCluster::start_version("3.5.30", 1).await;

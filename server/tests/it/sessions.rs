@@ -265,7 +265,7 @@ async fn password_change_revokes_the_separate_login_rate_limit_of_previously_use
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_logins_with_many_unknown_names_from_one_address_do_not_throttle_real_users() {
+async fn soak_failed_logins_with_many_unknown_names_from_one_address_do_not_throttle_real_users() {
     let app = App::with_users().await;
     // Try enough names to trigger a per-address limit if there were one, in batches that password hashing can keep up
     // with.

@@ -82,7 +82,7 @@ async fn session_count(app: &App) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unfinished_sign_ons_create_no_sessions_and_do_not_block_logins() {
+async fn soak_unfinished_sign_ons_create_no_sessions_and_do_not_block_logins() {
     let (app, mut provider) = app_with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     for n in 0..60 {

@@ -58,7 +58,7 @@ async fn read_revision(bytes: Vec<u8>) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn revision_matches_etcd_after_writes_deletes_and_compaction() {
+async fn soak_revision_matches_etcd_after_writes_deletes_and_compaction() {
     for version in ["3.5.16", "3.5.30", "3.4.23"] {
         let cluster = EtcdCluster::start_version(version, 1).await;
         let revision = async || Some(cluster.status(0).await.expect("status").status.revision.0);

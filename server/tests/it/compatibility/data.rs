@@ -277,9 +277,21 @@ impl ReleaseFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_data_directory_of_every_release_opens_intact() {
-    for release in releases() {
-        let fixture = ReleaseFixture::new(&release).await;
+async fn data_directories_of_the_oldest_and_the_newest_release_open_intact() {
+    let releases = releases();
+    assert_data_opens_intact(&[releases[0].clone(), releases[releases.len() - 1].clone()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_data_directories_of_the_other_releases_open_intact() {
+    let releases = releases();
+    assert_data_opens_intact(&releases[1..releases.len() - 1]).await;
+}
+
+/// The releases share their recorded addresses, so they open one after another.
+async fn assert_data_opens_intact(releases: &[PathBuf]) {
+    for release in releases {
+        let fixture = ReleaseFixture::new(release).await;
         fixture.assert_records_unchanged().await;
         fixture.assert_new_console_discovers_the_snapshots().await;
         fixture.assert_metric_history_unchanged().await;

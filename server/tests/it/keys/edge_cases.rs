@@ -126,7 +126,7 @@ async fn empty_and_large_values_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oversized_value_is_rejected_by_both_the_api_and_the_ui() {
+async fn soak_oversized_value_is_rejected_by_both_the_api_and_the_ui() {
     let fixture = ClusterFixture::new(1).await;
     let body = |length: usize| {
         let value = STANDARD.encode(pseudo_random_bytes(length));

@@ -59,7 +59,7 @@ async fn a_password_in_a_file_never_reaches_the_audit_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_values_are_written_copied_and_imported_if_etcd_max_request_bytes_is_raised() {
+async fn soak_large_values_are_written_copied_and_imported_if_etcd_max_request_bytes_is_raised() {
     let etcd = EtcdCluster::start_with_flags(VERSION, 1, &["--max-request-bytes=10485760".into()]).await;
     let fixture = ClusterFixture::with_cluster(etcd, Value::Null).await;
     let value = "x".repeat(5 << 20);

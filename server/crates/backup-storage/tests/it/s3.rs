@@ -96,7 +96,7 @@ async fn upload_is_retried_after_a_cut_connection() {
 }
 
 #[tokio::test]
-async fn store_outage_during_an_upload_leaves_no_object() {
+async fn soak_store_outage_during_an_upload_leaves_no_object() {
     let server = Server::start().await;
     let proxy = DisconnectingProxy::start(server.address, 12_000_000, false).await;
     let error = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &pseudo_random_bytes(OBJECT_BYTES))

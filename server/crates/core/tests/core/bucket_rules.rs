@@ -102,7 +102,7 @@ async fn archived_snapshot_is_not_restorable_until_the_bucket_restores_it() {
 }
 
 #[tokio::test]
-async fn credentials_that_may_not_delete_leave_retention_to_the_bucket() {
+async fn soak_credentials_that_may_not_delete_leave_retention_to_the_bucket() {
     let (fixture, server, vault) = start(Deletes::Denied).await;
     fixture.create_schedule(hourly(vault.id.clone(), 1)).await.unwrap();
     schedule_console_backups(&fixture, &vault).await;

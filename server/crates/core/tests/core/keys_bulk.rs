@@ -117,7 +117,7 @@ async fn upload_is_stored_and_previewed_and_a_malformed_file_is_rejected() {
 }
 
 #[tokio::test]
-async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
+async fn soak_large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
     const KEY_COUNT: u64 = 230;
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/000", "there").await;
@@ -261,7 +261,7 @@ async fn import_preview_hides_keys_that_the_user_may_not_write() {
 }
 
 #[tokio::test]
-async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
+async fn soak_two_revisions_and_two_prefixes_are_compared_key_by_key() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     for n in 0..1200 {
         fixture.put(&format!("/one/{n:04}"), "x").await;

@@ -112,7 +112,7 @@ async fn prefix_delete_completes_while_one_member_is_isolated() {
 }
 
 #[tokio::test]
-async fn import_cancels_between_batches_and_rolls_back_its_writes() {
+async fn soak_import_cancels_between_batches_and_rolls_back_its_writes() {
     const KEYS: usize = 20_000;
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/in/00000", "was there").await;

@@ -94,7 +94,7 @@ async fn edit_with_a_lost_response_is_confirmed_by_reading_the_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn saving_during_a_leader_failure_never_reports_a_wrong_result() {
+async fn soak_saving_during_a_leader_failure_never_reports_a_wrong_result() {
     let mut fixture = Fixture::new(3).await;
     let mut mod_revision = fixture.write("/a", "start").await;
     for round in 0..3 {

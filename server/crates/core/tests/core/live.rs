@@ -380,7 +380,7 @@ impl EndpointResolver for AuthenticatedEndpoints {
 }
 
 #[tokio::test]
-async fn expired_certificate_is_detected_while_the_open_connection_still_works() {
+async fn soak_expired_certificate_is_detected_while_the_open_connection_still_works() {
     let mut etcd = SecuredEtcd::start().await;
     let url = etcd.process_mut().client_url().to_owned();
     let mut record = record(&EtcdCluster::start(1).await);

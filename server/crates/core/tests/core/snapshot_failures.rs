@@ -32,7 +32,7 @@ async fn scheduled_snapshot_due_at_startup_waits_for_a_reachable_member() {
 }
 
 #[tokio::test]
-async fn scheduled_snapshot_fails_after_ten_minutes_without_a_healthy_member() {
+async fn soak_scheduled_snapshot_fails_after_ten_minutes_without_a_healthy_member() {
     let mut fixture = Fixture::with_data(1, 1).await;
     fixture.create_schedule(hourly(fixture.vault().await.id, 9)).await.unwrap();
     fixture.etcd.member_mut(0).kill();

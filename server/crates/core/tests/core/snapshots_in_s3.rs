@@ -55,7 +55,7 @@ async fn upload_bytes(
 }
 
 #[tokio::test]
-async fn s3_outage_during_a_transfer_fails_the_snapshot_and_leaves_no_object() {
+async fn soak_s3_outage_during_a_transfer_fails_the_snapshot_and_leaves_no_object() {
     let fixture = Fixture::with_data(1, 32).await;
     let server = Server::start().await;
     let proxy = DisconnectingProxy::start(server.address, 12_000_000, false).await;
@@ -94,7 +94,7 @@ async fn wrong_s3_secret_key_causes_a_validation_error_and_fails_the_snapshot() 
 }
 
 #[tokio::test]
-async fn truncated_or_corrupt_upload_leaves_nothing_in_the_bucket() {
+async fn soak_truncated_or_corrupt_upload_leaves_nothing_in_the_bucket() {
     let fixture = Fixture::with_data(1, 12).await;
     let server = Server::start().await;
     let vault = create_s3_vault(&fixture, server.address).await;

@@ -44,7 +44,7 @@ async fn assert_matches_etcd(maintainer: &IndexMaintainer, client: &quorate_etcd
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn index_matches_etcd_after_churn_compactions_and_restarts() {
+async fn soak_index_matches_etcd_after_churn_compactions_and_restarts() {
     let mut cluster = EtcdCluster::start(1).await;
     write_keys(&cluster.client(0), 3000).await;
     let mut writer = BackgroundWriter::start(cluster.client(0), 1);

@@ -121,7 +121,7 @@ async fn truncation_with_a_reset_sequence_counter_is_detected_only_with_a_saved_
 }
 
 #[tokio::test]
-async fn hashes_of_old_entries_are_backfilled_once_and_logged() {
+async fn soak_hashes_of_old_entries_are_backfilled_once_and_logged() {
     let (dir, key, mut conn) = database_at_schema(6).await;
     for n in 1..=2500 {
         let query =

@@ -48,7 +48,7 @@ fn a_gzip_bomb_is_refused() {
 }
 
 #[test]
-fn an_endless_record_is_refused_in_every_format() {
+fn soak_an_endless_record_is_refused_in_every_format() {
     for format in ImportFormat::ALL {
         let endless = b"\"".chain(io::repeat(b'x'));
         let message = read(endless, "", format.into(), |_| Ok(())).unwrap_err().message;
