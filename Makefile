@@ -34,7 +34,7 @@ demo-down: ## Remove the demo's hosts and data
 screenshots: ## Follow docs/tutorial.md on a new demo, save the images in docs/images, and remove the demo
 	exec end2end/demo/demo.sh screenshots
 
-test: ## Lint, build and run the tests against real etcd, SSH hosts and a browser
+test: ## Run `make check`, and the smoke tests on SSH hosts and in a browser
 	exec end2end/setup/test.sh test "$$FILTER"
 
 check: ## Check formatting, lint, and run the tests that need no hosts
@@ -49,7 +49,7 @@ test-crate: ## Build and run only the tests of one crate that need no hosts (CRA
 mutants: ## Check that the tests notice changes to the safety rules (FILTER=claims selects some)
 	exec end2end/setup/mutants.sh "$$FILTER"
 
-soak: ## Run the long tests (PART=restores selects one part, FILTER=text some tests)
+soak: ## Run all other lab and browser tests, and the long tests (PART=restores selects one part, FILTER=text some tests)
 	exec end2end/setup/test.sh soak "$$FILTER"
 
 soak-parts: ## Print the parts of `make soak` as a JSON array

@@ -3,17 +3,19 @@ import { defineConfig } from "@playwright/test";
 
 const size = { desktop: { width: 1440, height: 900 }, phone: { width: 390, height: 844 } };
 
-/** Selects `only` tests: the `long` ones for `make soak`, the others for `make test`, and both when Playwright is started by hand. */
+/** Selects `only` tests: the `long` ones for the soak part `browser`, the others for `pages`, and both when Playwright is started by hand. */
 function suite(long: RegExp, only = /./): { grep: RegExp; grepInvert?: RegExp } {
   const both = (tag: RegExp) => new RegExp(`(?=.*${tag.source})(?=.*${only.source})`);
   if (process.env.SUITE === "install") return { grep: both(/@soak-install/) };
   if (process.env.SUITE === "lives") return { grep: both(/@soak-lives/) };
-  // `make release-check`: the tests of `make test`, and the long tests of the packages.
+  // `make release-check`: the tests of the soak part `pages`, and the long tests of the packages.
   if (process.env.SUITE === "release") {
     return { grep: only, grepInvert: new RegExp(`@soak-install|^(?!.*(package|container_image)\\.spec).*${long.source}`) };
   }
   if (process.env.SUITE === "soak") return { grep: both(long), grepInvert: /@soak-(install|lives)/ };
-  return { grep: only, grepInvert: process.env.SUITE === "default" ? long : undefined };
+  // `make test`: the smoke tests, at desktop width.
+  if (process.env.SUITE === "smoke") return { grep: both(/@smoke/), grepInvert: /^ *phone / };
+  return { grep: only, grepInvert: process.env.SUITE === "pages" ? long : undefined };
 }
 
 export default defineConfig({

@@ -13,8 +13,11 @@ SOAK_MODULES=(
   'hosts=selinux|distance|reboots|firewalls|\w*host|dnf|packages|rotate_ssh_key'
   'tls=\w*tls|certificates|authentication|secured|secrets'
   'upgrades=upgrade|release_lines'
+  'ssh=connect|files|install_key|jobs|jump|probes|releases|shells|tunnels|trust|ssh_keys'
+  'install=install|download|claims|forget|unit|read_only'
+  'membership=member|join|cleanup'
 )
-SOAK_PARTS=("${SOAK_MODULES[@]%%=*}" other lives browser)
+SOAK_PARTS=("${SOAK_MODULES[@]%%=*}" other lives pages browser)
 
 soak_filterset() {
   local entry own earlier='none()'
@@ -32,7 +35,7 @@ soak_part() {
   report=target/soak/$(date -u +%Y%m%dT%H%M%S)-$1-$(git describe --always --dirty)
   mkdir -p "$report"
 
-  if [[ $1 = browser || $1 = lives ]]; then
+  if [[ $1 = browser || $1 = lives || $1 = pages ]]; then
     # A life needs a fourth host, to which it moves a member.
     if [[ $1 = lives ]]; then browser_hosts 4; else browser_hosts 3; fi
     browser_tests "${1/browser/soak}" 2>&1 | tee -i "$report/output.log" || status=$?
@@ -47,6 +50,9 @@ soak_part() {
   say "the report of the part '$1' is in $report"
   return "$status"
 }
+
+# The servers, runtimes and images of the other parts take minutes to install.
+needs_soak_tools() { [[ ! $PART, =~ ^((pages|ssh),)+$ ]]; }
 
 run_soak_parts() {
   local part

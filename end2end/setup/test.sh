@@ -9,7 +9,8 @@ SHARD=${SHARD:-}
 [[ -z $SHARD ]] || { [[ $SHARD =~ ^([1-9][0-9]*)/([1-9][0-9]*)$ ]] && ((BASH_REMATCH[1] <= BASH_REMATCH[2])); } ||
   die "invalid SHARD '$SHARD'; use PART/TOTAL, such as 1/4"
 OWNER="the tests of $TOP"
-HOSTS=${HOSTS:-9} # three tests of three hosts at a time
+# Three hosts for each lab test that can run at the same time.
+if [[ $RUN = soak ]]; then HOSTS=${HOSTS:-9}; else HOSTS=${HOSTS:-6}; fi
 
 tools() {
   end2end/setup/packages.sh build "$@"
@@ -83,18 +84,20 @@ case $RUN in
     lab_is_free_for "$OWNER"
     start_run
     install_phase "test tools" tools lab headless
-    [[ $RUN != soak ]] || install_phase "soak tools" soak_tools
+    if [[ $RUN = soak ]] && needs_soak_tools; then install_phase "soak tools" soak_tools; fi
     [[ $RUN = soak ]] || install_phase "format and scripts" lint
     phase "build and clippy" end2end/setup/build.sh tests
     phase "hosts" lab_up "$OWNER" "$HOSTS"
     phase "etcd releases" lab "$OWNER" mirror
-    phase "kubelet and images" end2end/setup/tools.sh static-pods
-    [[ $RUN != soak ]] || phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
-    [[ $RUN != soak ]] || phase "Docker and Podman" end2end/setup/tools.sh containers
+    if [[ $RUN = soak ]] && needs_soak_tools; then
+      phase "kubelet and images" end2end/setup/tools.sh static-pods
+      phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
+      phase "Docker and Podman" end2end/setup/tools.sh containers
+    fi
     [[ $RUN != soak ]] || { run_soak_parts; exit; }
     phase "Rust tests" rust_tests default
     phase "fresh hosts" browser_hosts 3
-    phase "browser tests" browser_tests default ;;
+    phase "browser tests" browser_tests smoke ;;
   soak-install)
     need_root "make $RUN" ""
     only_one "$RUN"

@@ -113,7 +113,7 @@ test("what can destroy is asked for by one and started by another @soak", async 
   await theirs.context().close();
 });
 
-test("a second admin reviews the plan of a request and rejects it", async ({ page, console: server, cluster }) => {
+test("a second admin reviews the plan of a request and rejects it @smoke", async ({ page, console: server, cluster }) => {
   const reviewer = { name: `reviewer-${Date.now() % 1e6}`, password: PASSWORD };
   addUser(server.dataDir, reviewer.name, "admin", reviewer.password);
   await server.api.call("PUT", `/clusters/${cluster.id}/two-person-rule`, { on: true, reason: "production" });
@@ -136,7 +136,7 @@ test("a second admin reviews the plan of a request and rejects it", async ({ pag
   }
 });
 
-test("what was decided is listed on a phone @phone", async ({ page, console: server }) => {
+test("what was decided is listed on a phone @phone @smoke", async ({ page, console: server }) => {
   await logIn(page, server.logins.viewer);
   await open(page, "/approvals");
   await expect(page.getByRole("heading", { level: 1, name: "Approvals" })).toBeVisible();

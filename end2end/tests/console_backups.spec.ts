@@ -37,7 +37,7 @@ test("the console's own database is copied by a press and by itself", async ({ p
   await expect(form.getByLabel("Back up the console automatically")).toBeChecked();
 });
 
-test("who may not manage backups sees how the console's copies stand, and no buttons", async ({ page, console: server }) => {
+test("who may not manage backups sees how the console's copies stand, and no buttons @smoke", async ({ page, console: server }) => {
   await logIn(page, server.logins.viewer);
   await open(page, "/settings/backups");
   await expect(region(page, "Console backups")).toBeVisible();

@@ -43,7 +43,7 @@ test.afterEach(async () => {
 
 test.describe.configure({ mode: "parallel" });
 
-test("a restore survives a password change, and its revert keeps later settings", async () => {
+test("a restore survives a password change, and its revert keeps later settings @smoke", async () => {
   test.setTimeout(600_000);
   await run({ seed: 0, members: 3, steps: ["authentication", "snapshot", "password", "restore", "settings", "revert"] }, 3);
 });

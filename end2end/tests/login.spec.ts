@@ -4,7 +4,7 @@ import { Api, addUser, createToken, newPassword } from "../lib/console.mjs";
 import { PASSWORD, logInWith, onClusters, totp } from "./people";
 import { expectNoSidewaysScroll, fillLogin, hydrated, live, logIn, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
 
-test("a wrong password and an unknown user get the same answer @phone", async ({ page, console: server, expectedTrouble }) => {
+test("a wrong password and an unknown user get the same answer @phone @smoke", async ({ page, console: server, expectedTrouble }) => {
   expectedTrouble.push(...refusal(401, "/rpc/login"));
   await open(page, "/login");
   const answers: string[] = [];
@@ -20,7 +20,7 @@ test("a wrong password and an unknown user get the same answer @phone", async ({
   await shots(page, "login-refused");
 });
 
-test("who guesses is slowed down and told for how long", async ({ page, expectedTrouble }) => {
+test("who guesses is slowed down and told for how long @smoke", async ({ page, expectedTrouble }) => {
   expectedTrouble.push(...refusal(401, "/rpc/login"), ...refusal(429, "/rpc/login"));
   await open(page, "/login");
   // A name of its own, so that nobody else's login is slowed.
@@ -40,7 +40,7 @@ test("who guesses is slowed down and told for how long", async ({ page, expected
   await expect(page.getByRole("alert")).toContainText(/Too many attempts; try again in \d+ seconds?/);
 });
 
-test("logs in, sees the clusters page, logs out @phone", async ({ page, console: server, expectedTrouble }) => {
+test("logs in, sees the clusters page, logs out @phone @smoke", async ({ page, console: server, expectedTrouble }) => {
   // The cluster list and its findings can reload between the logout and the login page.
   expectedTrouble.push(...refusal(401, "/rpc/(list_clusters|fleet_findings)"));
   await logIn(page, server.logins.admin);
@@ -52,7 +52,7 @@ test("logs in, sees the clusters page, logs out @phone", async ({ page, console:
   await expect(page).toHaveURL(/\/login/);
 });
 
-test("a page asked for before the login is shown after it", async ({ page, console: server }) => {
+test("a page asked for before the login is shown after it @smoke", async ({ page, console: server }) => {
   await page.goto("/operations?x=1");
   await expect(page).toHaveURL(/\/login\?next=/);
   await hydrated(page);
@@ -61,7 +61,7 @@ test("a page asked for before the login is shown after it", async ({ page, conso
   await expect(page).toHaveURL(/\/operations\?x=1$/);
 });
 
-test("a login, an invitation, and a second factor that the console asks of everyone", async ({ page, browser, freshConsole, expectedTrouble }) => {
+test("a login, an invitation, and a second factor that the console asks of everyone @smoke", async ({ page, browser, freshConsole, expectedTrouble }) => {
   // The password is asked for again.
   expectedTrouble.push(...refusal(403, "/rpc/set_login_policy"));
   const { url, dataDir } = freshConsole;

@@ -47,7 +47,7 @@ async function followFromList(page: Page, problem: string): Promise<void> {
   await press(page, "View cluster");
 }
 
-test("a button that stops being primary changes its text and its background together", async ({ page }) => {
+test("a button that stops being primary changes its text and its background together @smoke", async ({ page }) => {
   await open(page, "/login");
   const [before, after] = await page.getByRole("button", { name: "Log in" }).evaluate((button) => [true, false].map((isPrimary) => {
     button.classList.toggle("button-primary", isPrimary);

@@ -48,7 +48,7 @@ test("logs in, reads clusters, hosts and operations, logs out", async ({ page, c
   await expect(page).toHaveURL(/\/login/);
 });
 
-test("sets a console up", async ({ page, freshConsole }) => {
+test("sets a console up @smoke", async ({ page, freshConsole }) => {
   const file = `${freshConsole.dataDir}/setup-code`;
   await until("the set-up code's file", 10, () => existsSync(file));
   const link = readFileSync(file, "utf8").trim();

@@ -15,7 +15,7 @@ async function answer(page: Page, name: string, button = "Continue") {
   await page.getByRole("button", { name: button }).click();
 }
 
-test("single sign-on is set up, tried, used, proved anew and lost with the group", async ({ page, browser, freshConsole, expectedTrouble }) => {
+test("single sign-on is set up, tried, used, proved anew and lost with the group @smoke", async ({ page, browser, freshConsole, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "single_sign_on"), ...refusal(403, "/rpc/"), ...refusal(404, "/favicon.ico"));
   const { url, dataDir } = freshConsole;
   const password = newPassword();

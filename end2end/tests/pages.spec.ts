@@ -65,7 +65,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
 /** Routes that need more than that: the journey that goes there, and the picture that it takes in both widths. */
 const ELSEWHERE: Record<string, [string, string]> = {
   "/approvals/:id": ["approval.spec.ts", "approval-review"],
-  "/hosts/:id/change/:kind/:member": ["finish_removal.spec.ts", "finish-removal"],
+  "/hosts/:id/change/:kind/:member": ["main_job.spec.ts", "finish-removal"],
   "/snapshots/:id/keys": ["snapshots.spec.ts", "snapshot-keys"],
   "/snapshots/:id/compare": ["snapshots.spec.ts", "snapshot-compare"],
   "/login": ["login.spec.ts", "login"],
@@ -76,19 +76,19 @@ const ELSEWHERE: Record<string, [string, string]> = {
   "/invite": ["login.spec.ts", "redeem-invite"],
 };
 
-test("no page of the console is left out here", async () => {
+test("no page of the console is left out here @smoke", async () => {
   const table = readFileSync(`${TOP}app/src/lib.rs`, "utf8");
   const all = [...table.matchAll(/path!\("([^"]+)"\)/g)].map(([, path]) => path);
   const none = { id: "", name: "", operation: "", hosts: [{ id: "", name: "", number: 0 }] };
   expect([...Object.keys(routes(none, "", "")), ...Object.keys(ELSEWHERE)].sort()).toEqual([...all].sort());
   for (const [file, picture] of Object.values(ELSEWHERE)) {
     const tests = readFileSync(`${TOP}end2end/tests/${file}`, "utf8").split("\ntest(");
-    expect(tests.filter((text) => !text.includes("@soak")).join(), `${file}, without its soak tests`).toMatch(new RegExp(`shotsWideAndNarrow\\(\\w+, "${picture}"`));
+    expect(tests.filter((text) => text.includes("@smoke")).join(), `the smoke tests of ${file}`).toMatch(new RegExp(`shotsWideAndNarrow\\(\\w+, "${picture}"`));
   }
 });
 
 // Every page at both widths is twice as long, so `make test` takes the wide one.
-test("all pages, with a cluster @phone @soak-phone", async ({ page, console: server, cluster, expectedTrouble }) => {
+test("all pages, with a cluster @phone @soak-phone @smoke", async ({ page, console: server, cluster, expectedTrouble }) => {
   // Some forty pages, each in two schemes.
   test.setTimeout(900_000);
   // A cluster that has its quorum needs no rescue, and the page says so.
@@ -110,7 +110,7 @@ test("all pages, with a cluster @phone @soak-phone", async ({ page, console: ser
   }
 });
 
-test("a path that is no page says so", async ({ page, console: server, expectedTrouble }) => {
+test("a path that is no page says so @smoke", async ({ page, console: server, expectedTrouble }) => {
   expectedTrouble.push(/^(answer: 404|console: .*status of 404).*\/no\/such\/page/);
   await logIn(page, server.logins.viewer);
   await open(page, "/no/such/page");

@@ -13,7 +13,7 @@ async function setupLink(dataDir: string): Promise<string> {
   return readFileSync(file, "utf8").trim();
 }
 
-test("you, the SSH key, the first hosts: from the one-time link to hosts that wait to be trusted @phone", async ({ page, freshConsole, hostNumbers }) => {
+test("you, the SSH key, the first hosts: from the one-time link to hosts that wait to be trusted @phone @smoke", async ({ page, freshConsole, hostNumbers }) => {
   const link = await setupLink(freshConsole.dataDir);
   await page.goto(freshConsole.url);
   await expect(page).toHaveURL(/\/setup$/);
@@ -51,7 +51,7 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
   await expectNoSidewaysScroll(page);
 });
 
-test("a used code is worth nothing", async ({ page, freshConsole, expectedTrouble }) => {
+test("a used code is worth nothing @smoke", async ({ page, freshConsole, expectedTrouble }) => {
   expectedTrouble.push(/^console: .*status of \d+ .*\/rpc\/setup/);
   const link = await setupLink(freshConsole.dataDir);
   const code = link.split("#")[1];
@@ -68,7 +68,7 @@ test("a used code is worth nothing", async ({ page, freshConsole, expectedTroubl
   await expect.poll(() => existsSync(`${freshConsole.dataDir}/setup-code`)).toBe(false);
 });
 
-test("what is wrong with the first admin is said at its field", async ({ page, freshConsole, expectedTrouble }) => {
+test("what is wrong with the first admin is said at its field @smoke", async ({ page, freshConsole, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/setup"), ...refusal(400, "/rpc/setup"));
   await page.goto(await setupLink(freshConsole.dataDir));
   await hydrated(page);

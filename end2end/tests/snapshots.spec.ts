@@ -64,7 +64,7 @@ test("a viewer sees a snapshot and none of what is in it", async ({ page, consol
   await expect(page.getByRole("link", { name: "Open", exact: true })).toHaveCount(0);
 });
 
-test("keys of a snapshot are browsed, and one that was deleted comes back by an import", async ({ page, console: server, cluster }) => {
+test("keys of a snapshot are browsed, and one that was deleted comes back by an import @smoke", async ({ page, console: server, cluster }) => {
   etcdctl(cluster, "put /back/kept 'as it was'");
   etcdctl(cluster, "put /back/other '1'");
   const snapshot = await takeSnapshot(server.api, cluster.id);
@@ -99,7 +99,7 @@ test("keys of a snapshot are browsed, and one that was deleted comes back by an 
   }
 });
 
-test("a snapshot is compared with the live cluster and with another snapshot", async ({ page, console: server, cluster }) => {
+test("a snapshot is compared with the live cluster and with another snapshot @smoke", async ({ page, console: server, cluster }) => {
   etcdctl(cluster, "put /compared/same '1'");
   etcdctl(cluster, "put /compared/changed 'before'");
   const first = await takeSnapshot(server.api, cluster.id);

@@ -10,6 +10,8 @@ const AXE = readFileSync(`${TOP}end2end/node_modules/axe-core/axe.min.js`, "utf8
 const ALL_RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
 // Use of color, and contrast: the only results that the color scheme can change.
 const COLOR_RULES = ["wcag141", "wcag143"];
+// The dark and the narrow scans take most of a test's time. The soak part `pages` runs the smoke tests again with them.
+const ALL_VARIANTS = process.env.SUITE !== "smoke" || Boolean(process.env.SHOTS);
 declare const axe: typeof Axe;
 
 /** Fails on any axe violation of the page as it is now; the page fixture asks it once more at the end of each test. */
@@ -114,7 +116,7 @@ export async function reauthenticateIfAsked(page: Page, next: Locator, password:
 /** Checks the light and the dark scheme with axe. With SHOTS=1, saves target/playwright/shots/NAME-WIDTH-SCHEME.png for review. */
 export async function shots(page: Page, name: string, mask: Locator[] = []) {
   await page.evaluate(() => window.scrollTo(0, 0));
-  for (const colorScheme of ["light", "dark"] as const) {
+  for (const colorScheme of ALL_VARIANTS ? (["light", "dark"] as const) : (["light"] as const)) {
     await page.emulateMedia({ colorScheme });
     await expectAccessible(page, colorScheme === "dark" ? COLOR_RULES : ALL_RULES);
     if (process.env.SHOTS) await page.screenshot({ path: `${SHOTS}/${name}-${page.viewportSize()!.width}-${colorScheme}.png`, fullPage: true, mask });
@@ -126,7 +128,7 @@ export async function shots(page: Page, name: string, mask: Locator[] = []) {
 export async function shotsWideAndNarrow(page: Page, name: string) {
   await shots(page, name);
   const wide = page.viewportSize()!;
-  if (wide.width <= 390) return expectNoSidewaysScroll(page);
+  if (wide.width <= 390 || !ALL_VARIANTS) return expectNoSidewaysScroll(page);
   await page.setViewportSize({ width: 390, height: 844 });
   await expectNoSidewaysScroll(page);
   await shots(page, name);

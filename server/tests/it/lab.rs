@@ -1,4 +1,4 @@
-//! Tests on real hosts: the binary installs real clusters over SSH. They fail without the lab, which `make test`
+//! Tests on real hosts: the binary installs real clusters over SSH. They fail without the lab, which `make soak`
 //! starts.
 
 mod adopt;

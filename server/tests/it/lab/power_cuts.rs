@@ -111,7 +111,7 @@ impl LabEnv {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tls_install_and_a_snapshot_survive_a_power_cut() {
+async fn smoke_tls_install_and_a_snapshot_survive_a_power_cut() {
     let env = LabEnv::with_volatile_disks(2).await;
     let hosts = env.lab.hosts().to_vec();
     let params = env.install_params_with(&json!({"scheme": "https"}));

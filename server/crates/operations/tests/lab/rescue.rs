@@ -57,7 +57,7 @@ async fn assert_recovered(fixture: &LabFixture, survivors: usize, content_before
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quorum_recovery_from_one_of_three_members_keeps_all_keys_and_fences_returning_members() {
+async fn smoke_quorum_recovery_from_one_of_three_members_keeps_all_keys_and_fences_returning_members() {
     let (fixture, content_before, params) = cluster_without_quorum(3, 1).await;
     let operation = fixture.start("rescue_cluster", params).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
