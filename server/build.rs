@@ -54,6 +54,8 @@ fn build_site(repo_root: &Path) -> Result<PathBuf, String> {
         // The outer build has locked its own directories, and its other flags are for the server's platform.
         command.env("CARGO_TARGET_DIR", &target).env("CARGO_BUILD_BUILD_DIR", &target);
         command.env("CARGO_ENCODED_RUSTFLAGS", flags).env_remove("CARGO_BUILD_TARGET");
+        // An installation needs no clippy, which the repository's Cargo configuration runs on workspace crates.
+        command.env("RUSTC_WORKSPACE_WRAPPER", "");
         command.current_dir(repo_root).arg("--locked").args(args);
         command
     };
