@@ -2,6 +2,7 @@
 //! configured member, including unreachable ones. `core` collects the data.
 
 mod alarm;
+pub mod at_work;
 pub mod banner;
 pub mod baseline;
 mod capabilities;
@@ -31,7 +32,7 @@ pub use client_url::{client_url, is_local_url, is_shared_url};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{ClientRoute, Container, DEFAULT_UNIT, Layout, Manager};
 
-use crate::clusters::fleet::{ClusterNotes, MaintenancePhase};
+use crate::clusters::fleet::ClusterNotes;
 use crate::clusters::quorum::{MemberState, Roster, Tolerance};
 use crate::etcd::version::Version;
 use crate::ids::{ClusterId, HostId, MemberId, OperationId, SecretId};
@@ -270,7 +271,7 @@ pub struct ClusterView {
 impl ClusterView {
     /// Whether a maintenance window silences the cluster's alerts. They are still displayed.
     pub fn is_silenced(&self, now: Timestamp) -> bool {
-        self.notes.maintenance.as_ref().is_some_and(|maintenance| maintenance.phase(now) == MaintenancePhase::Active)
+        self.notes.active_window(now).is_some()
     }
 
     /// Whether the result of [`Self::health`] is silenced. Maintenance never silences an unfenced host.

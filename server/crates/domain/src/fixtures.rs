@@ -1,6 +1,7 @@
 //! Base values for tests in all crates. A test overrides the fields it depends on with struct update syntax.
 
 use crate::backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation};
+use crate::clusters::at_work::AtWork;
 use crate::clusters::fleet::ClusterNotes;
 use crate::clusters::quorum::Tolerance;
 use crate::clusters::{
@@ -231,6 +232,11 @@ pub fn operation() -> OperationSummary {
         other_clusters: Vec::new(),
         maintained_host: None,
     }
+}
+
+/// The work of `operation`, and of the view's maintenance window.
+pub fn at_work<'a>(view: &'a ClusterView, operation: Option<&'a OperationSummary>) -> AtWork<'a> {
+    AtWork { operation, ..AtWork::new(&view.id, &view.notes, &[], view.taken_at) }
 }
 
 /// An open request for a rolling restart.

@@ -2,6 +2,8 @@
 
 pub mod clock;
 
+use crate::clusters::at_work::AtWork;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// Certificate renewal or defragmentation.
@@ -44,6 +46,16 @@ impl Work {
 }
 
 impl Hold {
+    /// Whether somebody's work on a cluster is this reason to wait.
+    pub fn follows_from(self, at_work: &AtWork<'_>) -> bool {
+        match self {
+            Self::Window => at_work.window.is_some(),
+            Self::Restore => at_work.is_restoring,
+            Self::Operation => at_work.operation.is_some(),
+            Self::Clock | Self::OutdatedRecords => false,
+        }
+    }
+
     pub fn message(self) -> &'static str {
         match self {
             Self::Clock => "Waiting until the hosts confirm the console's clock",
@@ -81,4 +93,15 @@ fn message_names_what_the_work_waits_for() {
     ] {
         assert!(hold.message().contains(subject), "{hold:?}");
     }
+}
+
+#[test]
+fn only_a_restore_holds_more_than_other_operations() {
+    let operation = crate::fixtures::operation();
+    let holds = |at_work| [Hold::Clock, Hold::Window, Hold::Restore, Hold::Operation].map(|h| h.follows_from(&at_work));
+    let busy = AtWork { operation: Some(&operation), ..AtWork::default() };
+
+    assert_eq!(holds(AtWork::default()), [false; 4]);
+    assert_eq!(holds(busy), [false, false, false, true]);
+    assert_eq!(holds(AtWork { is_restoring: true, ..busy }), [false, false, true, true]);
 }

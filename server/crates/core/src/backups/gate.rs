@@ -3,7 +3,6 @@
 use crate::backups::Backups;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
-use quorate_domain::operations::OperationKind;
 use quorate_domain::unattended::{Hold, Work};
 
 #[quorate_macros::boxed_futures]
@@ -24,14 +23,7 @@ impl Backups {
             (Hold::OutdatedRecords, None) => !self.clusters_behind().await?.is_empty(),
             (_, None) => false,
             (Hold::OutdatedRecords, Some(cluster)) => self.is_behind(cluster).await?,
-            (Hold::Window, Some(cluster)) => self.clusters.active_maintenance(cluster).await?.is_some(),
-            (Hold::Restore | Hold::Operation, Some(cluster)) => {
-                self.store.unfinished_operation_summaries().await?.iter().any(|operation| {
-                    let restores =
-                        OperationKind::parse(&operation.kind).is_some_and(|kind| kind.properties().blocks_snapshots);
-                    operation.locks(cluster) && (restores || hold == Hold::Operation)
-                })
-            }
+            (_, Some(cluster)) => self.clusters.at_work(cluster, |at_work| hold.follows_from(at_work)).await?,
         })
     }
 }

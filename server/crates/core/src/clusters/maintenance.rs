@@ -6,6 +6,7 @@ use crate::clusters::Clusters;
 use crate::error::CoreError;
 use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
+use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::fleet::{Maintenance, MaintenancePhase, NewMaintenance};
 use quorate_domain::{ClusterId, Problem, ProblemKind, UserId};
 use std::time::Duration;
@@ -84,10 +85,15 @@ impl Clusters {
         Ok(true)
     }
 
-    /// Returns the cluster's maintenance window if it is active now.
-    pub(crate) async fn active_maintenance(&self, id: &ClusterId) -> Result<Option<Maintenance>, CoreError> {
-        let now = self.clock.now();
-        Ok(self.store.cluster_notes(id).await?.maintenance.filter(|m| m.phase(now) == MaintenancePhase::Active))
+    /// Tells `read` who is at work on the cluster. Reads the database, because the live view can lag behind it.
+    pub(crate) async fn at_work<T>(
+        &self,
+        id: &ClusterId,
+        read: impl FnOnce(&AtWork<'_>) -> T + Send,
+    ) -> Result<T, CoreError> {
+        let (notes, unfinished) =
+            (self.store.cluster_notes(id).await?, self.store.unfinished_operation_summaries().await?);
+        Ok(read(&AtWork::new(id, &notes, &unfinished, self.clock.now())))
     }
 
     /// Returns `Conflict` if another user's maintenance window prevents `user` from starting or resuming an operation
@@ -98,9 +104,9 @@ impl Clusters {
         name: &str,
         user: &UserId,
     ) -> Result<(), CoreError> {
-        match self.active_maintenance(id).await? {
-            Some(other) if other.user != *user => Err(maintenance_conflict(name, &other).into()),
-            _ => Ok(()),
+        match self.at_work(id, |at_work| at_work.blocking_window(user).cloned()).await? {
+            Some(window) => Err(maintenance_conflict(name, &window).into()),
+            None => Ok(()),
         }
     }
 

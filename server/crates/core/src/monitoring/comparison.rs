@@ -43,7 +43,7 @@ pub(super) struct Schedule {
 impl Schedule {
     fn decide(&mut self, observed: &ClusterObservation<'_>, has_alert: bool, stall_millis: u64) -> Decision {
         let ClusterObservation { view, now, comparison, thresholds, .. } = *observed;
-        let is_busy = observed.operation.is_some_and(|operation| operation.state != OperationState::Stuck);
+        let is_busy = observed.at_work.operation.is_some_and(|operation| operation.state != OperationState::Stuck);
         if is_busy || !view.tolerance.has_quorum() {
             (self.was_disturbed, self.gap.0) = (true, Vec::new());
             return Decision::Wait;
@@ -168,7 +168,7 @@ mod tests {
                 investigation: &Default::default(),
                 comparison: None,
                 fenced_snapshots: &[],
-                operation: None,
+                at_work: Default::default(),
                 tasks: &[],
                 thresholds: &thresholds,
                 now: Timestamp(hour * 3_600_000),

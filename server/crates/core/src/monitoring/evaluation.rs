@@ -3,6 +3,7 @@
 use super::Monitoring;
 use crate::error::CoreError;
 use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::hosts::task::HostTask;
@@ -123,8 +124,7 @@ impl Monitoring {
             investigation: &investigation,
             comparison: self.operations.last_comparison(view).as_deref(),
             fenced_snapshots: &fenced_snapshots,
-            // A repair is newer than the operation that it suspends.
-            operation: operations.iter().rfind(|operation| operation.locks(&view.id)),
+            at_work: AtWork::new(&view.id, &view.notes, operations, now),
             tasks,
             thresholds,
             now,
@@ -168,6 +168,7 @@ impl Monitoring {
             let mut evaluation = self.observe(view, operations, tasks, &settings.thresholds, now, |observed| {
                 live.update_metrics_listeners(&view.id, &settings.metrics_url, observed.diagnosis);
                 if let Some(paused) = observed
+                    .at_work
                     .operation
                     .filter(|operation| operation.state == OperationState::Stuck && operation.updated_at <= now)
                 {

@@ -7,6 +7,7 @@ use crate::jobs::Jobs;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::space::DefragmentParams;
 use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings};
@@ -27,10 +28,16 @@ enum DefragDecision {
     Start(Vec<MemberId>),
 }
 
-fn decide_defrag_run(settings: &DefragSettings, view: &ClusterView, due: Timestamp, now: Timestamp) -> DefragDecision {
-    let obstacle = if view.is_silenced(now) {
+fn decide_defrag_run(
+    settings: &DefragSettings,
+    view: &ClusterView,
+    at_work: &AtWork<'_>,
+    due: Timestamp,
+    now: Timestamp,
+) -> DefragDecision {
+    let obstacle = if at_work.window.is_some() {
         Some("A maintenance window was active")
-    } else if view.operation.is_some() {
+    } else if at_work.operation.is_some() {
         Some("Another operation was in progress")
     } else if view.leader.is_none() || view.tolerance.healthy < view.tolerance.voters {
         Some("A voting member was not healthy")
@@ -112,7 +119,8 @@ impl Operations {
             }
 
             let (settings, now) = (schedule.settings, self.clock.now());
-            let (operation, skipped) = match decide_defrag_run(&settings, &view, due, now) {
+            let decide = |at_work: &AtWork<'_>| decide_defrag_run(&settings, &view, at_work, due, now);
+            let (operation, skipped) = match self.clusters.at_work(&cluster, decide).await? {
                 DefragDecision::Wait => continue,
                 DefragDecision::Skip(reason) => (None, reason.to_owned()),
                 DefragDecision::Start(members) => match self.start_defrag(&cluster, members).await {
@@ -178,7 +186,9 @@ mod tests {
     }
 
     fn decision_after(minutes: i64, view: &ClusterView) -> DefragDecision {
-        decide_defrag_run(&DefragSettings::default(), view, DUE_AT, DUE_AT.plus_millis(minutes * 60_000))
+        let operation = view.operation.as_ref().map(|_| fixtures::operation());
+        let at_work = AtWork { operation: operation.as_ref(), ..AtWork::default() };
+        decide_defrag_run(&DefragSettings::default(), view, &at_work, DUE_AT, DUE_AT.plus_millis(minutes * 60_000))
     }
 
     #[test]

@@ -170,7 +170,7 @@ impl Console {
                 investigation: &investigation,
                 comparison: Some(&comparison),
                 fenced_snapshots: &[],
-                operation: operation.as_ref(),
+                at_work: fixtures::at_work(&self.view, operation.as_ref()),
                 tasks: &[],
                 thresholds: &Thresholds { deliberate_stop_minutes: STOP_MINUTES, ..Thresholds::default() },
                 now: self.view.taken_at,

@@ -4,6 +4,7 @@ use super::{ClusterObservation, Comparison, Evaluation, Inspection, Investigatio
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
 use crate::clusters::ClusterView;
+use crate::clusters::at_work::AtWork;
 use crate::hosts::task::HostTask;
 use crate::keys::Key;
 use crate::monitoring::activity::{Activity, LinkQuality, MemberActivity};
@@ -57,7 +58,7 @@ impl RuleInput {
                 .filter(|snapshot| snapshot.cluster.as_ref() == Some(id))
                 .cloned()
                 .collect(),
-            operation: observed.operation.cloned(),
+            operation: observed.at_work.operation.cloned(),
             tasks: observed.tasks.iter().filter(|task| task.cluster == *id).cloned().collect(),
             thresholds: *observed.thresholds,
             now: observed.now,
@@ -105,7 +106,10 @@ impl RuleInput {
             investigation: &self.investigation,
             comparison: self.comparison.as_ref(),
             fenced_snapshots: &self.fenced_snapshots,
-            operation: self.operation.as_ref(),
+            at_work: AtWork {
+                operation: self.operation.as_ref(),
+                ..AtWork::new(&self.view.id, &self.view.notes, &[], self.now)
+            },
             tasks: &self.tasks,
             thresholds: &self.thresholds,
             now: self.now,

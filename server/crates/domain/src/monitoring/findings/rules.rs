@@ -6,6 +6,7 @@ use super::{
 };
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
+use crate::clusters::at_work::AtWork;
 use crate::clusters::verdict::Assessment;
 use crate::clusters::{CORRUPT, ClusterView, MemberView, NOSPACE, alarms};
 use crate::hosts::task::{FinishRemovalParams, HostTask};
@@ -35,8 +36,7 @@ pub struct ClusterObservation<'a> {
     pub comparison: Option<&'a Comparison>,
     /// The protected snapshots of fenced members, of all clusters.
     pub fenced_snapshots: &'a [Snapshot],
-    /// The unfinished operation.
-    pub operation: Option<&'a OperationSummary>,
+    pub at_work: AtWork<'a>,
     /// The pending host tasks of all clusters.
     pub tasks: &'a [HostTask],
     pub thresholds: &'a Thresholds,
@@ -65,6 +65,7 @@ impl ClusterObservation<'_> {
             broken: inspected.filter(|member| member.is_confirmed_down()).map(|member| member.member.clone()).collect(),
             diverged: self.comparison.into_iter().flatten().flat_map(|report| report.suspects()).collect(),
             maintenance: self
+                .at_work
                 .operation
                 .and_then(OperationSummary::host_maintenance)
                 .filter(|_| !self.excused_members().is_empty()),
@@ -74,8 +75,10 @@ impl ClusterObservation<'_> {
 
     /// Maintenance excuses a silent host and a clean stop, but no failure that a running host shows.
     pub(super) fn excused_members(&self) -> Vec<&MemberView> {
-        let is_work_done =
-            self.operation.is_some_and(|lock| lock.is_host_lock() && lock.steps_done > 0 && lock.state.is_active());
+        let is_work_done = self
+            .at_work
+            .operation
+            .is_some_and(|lock| lock.is_host_lock() && lock.steps_done > 0 && lock.state.is_active());
         let has_failed = |member: &MemberView| {
             self.diagnosis.and_then(|diagnosis| diagnosis.member(&member.name)).is_some_and(|host| {
                 host.failed
@@ -88,14 +91,16 @@ impl ClusterObservation<'_> {
     }
 
     pub(super) fn members_in_maintenance(&self) -> Vec<&MemberView> {
-        let Some(maintenance) = self.operation.and_then(OperationSummary::host_maintenance) else { return Vec::new() };
+        let Some(maintenance) = self.at_work.operation.and_then(OperationSummary::host_maintenance) else {
+            return Vec::new();
+        };
         self.view.members.iter().filter(|member| member.host.as_ref() == Some(&maintenance.host)).collect()
     }
 }
 
 /// The findings of one cluster.
 pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
-    let Some(restore) = observed.operation.filter(|operation| restoring::outdates_record(operation)) else {
+    let Some(restore) = observed.at_work.operation.filter(|operation| restoring::outdates_record(operation)) else {
         return apply_rules(observed);
     };
 
@@ -105,7 +110,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
 }
 
 fn apply_rules(observed: &ClusterObservation<'_>) -> Evaluation {
-    let ClusterObservation { view, operation, now, .. } = *observed;
+    let ClusterObservation { view, at_work: AtWork { operation, .. }, now, .. } = *observed;
 
     let mut findings = availability::findings(observed);
     findings.extend(causes::findings(observed));
@@ -169,7 +174,7 @@ fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
 }
 
 fn overdue_maintenance(observed: &ClusterObservation<'_>) -> Option<Finding> {
-    let lock = observed.operation.filter(|operation| operation.is_host_lock())?;
+    let lock = observed.at_work.operation.filter(|operation| operation.is_host_lock())?;
     let is_overdue = observed.now.since(lock.started_at) >= u64::from(observed.thresholds.maintenance_minutes) * 60_000;
     let maintenance = lock.host_maintenance().filter(|_| is_overdue)?;
 

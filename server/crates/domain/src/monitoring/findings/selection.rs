@@ -49,7 +49,7 @@ struct Situation<'a> {
 
 impl<'a> Situation<'a> {
     fn new(findings: &[Finding], observed: &'a ClusterObservation<'a>) -> Self {
-        let operation = observed.operation.filter(|operation| operation.state != OperationState::Stuck);
+        let operation = observed.at_work.operation.filter(|operation| operation.state != OperationState::Stuck);
         let kind =
             operation.and_then(|operation| Kind::parse(&operation.kind)).filter(|kind| !kind.properties().changes_keys);
         // Host maintenance excuses only its own members, and the outage of a cluster that cannot spare them.

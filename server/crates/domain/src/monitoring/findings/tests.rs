@@ -106,7 +106,7 @@ impl SimulatedCluster {
             backups: Some(&self.backups),
             inspection: self.inspection.as_ref(),
             diagnosis: Some(&self.diagnosis),
-            operation: self.operation.as_ref(),
+            at_work: fixtures::at_work(&self.view, self.operation.as_ref()),
             tasks: &[HostTask { cluster: self.view.id.clone(), fences_member: true, ..fixtures::host_task() }],
             thresholds: &self.settings.thresholds,
             now: self.now,

@@ -47,7 +47,7 @@ impl Stored {
             investigation: &self.investigation,
             comparison: self.comparison.as_ref(),
             fenced_snapshots: &[],
-            operation: None,
+            at_work: Default::default(),
             tasks: &[],
             thresholds: &Default::default(),
             now: view.taken_at,

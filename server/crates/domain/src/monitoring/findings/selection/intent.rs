@@ -2,6 +2,7 @@
 //! that would undo that work. A user can still plan the operation.
 
 use crate::clusters::MemberView;
+use crate::clusters::at_work::AtWork;
 use crate::monitoring::diagnosis::{CauseKind, MemberDiagnosis, MemberExit};
 use crate::monitoring::findings::rules::member_name;
 use crate::monitoring::findings::{ClusterObservation, Finding, FindingCode as Code, Input};
@@ -33,7 +34,7 @@ pub(super) fn describe_exits(finding: &mut Finding, observed: &ClusterObservatio
 }
 
 pub(super) fn leave_locked_members_alone(finding: &mut Finding, observed: &ClusterObservation<'_>) {
-    let Some(operation) = observed.operation.filter(|_| finding.fix.is_some()) else { return };
+    let Some(operation) = observed.at_work.operation.filter(|_| finding.fix.is_some()) else { return };
     let is_maintained = observed.members_in_maintenance().iter().any(|member| member_name(member) == finding.subject);
 
     if is_maintained && operation.state.is_active() {
@@ -84,8 +85,8 @@ pub(super) fn withhold_destructive_fix(finding: &mut Finding, observed: &Cluster
 
 /// Work on one member can involve the data of the others, so it counts for the whole cluster.
 fn work_in_progress(observed: &ClusterObservation<'_>) -> Option<String> {
-    let ClusterObservation { view, operation, thresholds, now, .. } = *observed;
-    if let Some(window) = view.notes.maintenance.as_ref().filter(|_| view.is_silenced(now)) {
+    let ClusterObservation { view, at_work: AtWork { window, operation, .. }, thresholds, now, .. } = *observed;
+    if let Some(window) = window {
         return Some(format!("during the maintenance window. Ask {} first", window.actor));
     }
     if let Some((member, OperationSummary { actor, .. })) = observed.members_in_maintenance().pop().zip(operation) {

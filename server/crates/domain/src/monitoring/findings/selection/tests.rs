@@ -67,7 +67,7 @@ impl Cluster {
             investigation: &self.samples.1,
             comparison: self.comparison.as_ref(),
             fenced_snapshots: &[],
-            operation: self.operation.as_ref(),
+            at_work: fixtures::at_work(&self.view, self.operation.as_ref()),
             tasks: &[],
             thresholds: &self.thresholds,
             now: self.view.taken_at,
