@@ -252,6 +252,9 @@ pub struct ClusterView {
     pub quota: Option<JsonU64>,
     /// When the loss of quorum was first observed; null if none was observed or quorum has been restored.
     pub no_quorum_since: Option<Timestamp>,
+    /// A member commits writes although too few voters respond to the console, so the cluster has quorum.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unseen_quorum: bool,
     /// The unfinished operation on this cluster, if any.
     pub operation: Option<OperationId>,
     /// Names of hosts that a quorum recovery excluded and that are not fenced yet. If etcd starts on one of them, it

@@ -162,6 +162,7 @@ pub fn cluster_view() -> ClusterView {
         alarms: Vec::new(),
         quota: None,
         no_quorum_since: None,
+        has_unseen_quorum: false,
         operation: None,
         unfenced: Vec::new(),
         hazards: Vec::new(),

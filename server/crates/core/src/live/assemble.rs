@@ -147,6 +147,7 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
     let leader = leader(&members);
     let tolerance = tolerance(&members, leader, context);
     let alarms = alarm_messages(&members, leader).unwrap_or_else(|| previous.map_or(Vec::new(), |p| p.alarms.clone()));
+    let has_unseen_quorum = !tolerance.has_quorum() && previous.is_some_and(|before| still_commits(before, &members));
     let mut view = ClusterView {
         id: ClusterId::clone(&context.record.id),
         name: context.record.name.clone(),
@@ -155,7 +156,10 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
         scheme: context.record.scheme,
         reach: context.record.reach,
         cluster_id_hex: context.cluster_id.map(|id| format!("{id:x}")),
-        no_quorum_since: previous.and_then(|p| p.no_quorum_since).filter(|_| !tolerance.has_quorum()),
+        no_quorum_since: previous
+            .and_then(|p| p.no_quorum_since)
+            .filter(|_| !tolerance.has_quorum() && !has_unseen_quorum),
+        has_unseen_quorum,
         leader: leader.map(|(id, _)| id),
         members,
         tolerance,
@@ -171,6 +175,19 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
         view.no_quorum_since.get_or_insert(context.leaderless_since.unwrap_or(context.taken_at));
     }
     view
+}
+
+/// Whether a member has committed entries since the console lost sight of a quorum, and still has a leader. A leader
+/// without a quorum steps down within seconds.
+fn still_commits(before: &ClusterView, members: &[MemberView]) -> bool {
+    let has_advanced = |member: &MemberView, status: &MemberStatus| {
+        let mut earlier = reachable_members(&before.members).filter(|(known, _)| known.id == member.id);
+        earlier.any(|(_, earlier)| earlier.leader.is_some() && earlier.raft_index < status.raft_index)
+    };
+    let mut following = reachable_members(members).filter(|(_, status)| status.leader.is_some());
+
+    !before.tolerance.has_quorum()
+        && following.any(|(member, status)| before.has_unseen_quorum || has_advanced(member, status))
 }
 
 fn member_view(polled: &PolledMember, context: &ViewContext<'_>, previous: Option<&ClusterView>) -> MemberView {

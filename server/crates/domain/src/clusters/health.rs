@@ -139,6 +139,10 @@ impl ClusterView {
     /// a healthy cluster. A leader steps down within seconds of losing its majority, so a member that has a leader is
     /// part of a quorum.
     fn quorum_is_lost(&self) -> bool {
+        if self.has_unseen_quorum {
+            return false;
+        }
+
         let stopped = |m: &&MemberView| m.is_stopped(self.taken_at);
         let possibly_running = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
         let leaderless = self.leader.is_none() && self.reachable_voter_count() > 0;

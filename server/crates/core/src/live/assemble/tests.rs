@@ -373,3 +373,22 @@ proptest! {
         prop_assert!(quorum.windows(2).all(|w| w[0] != w[1]), "{quorum:?}");
     }
 }
+
+#[test]
+fn cluster_that_commits_writes_is_never_without_quorum() {
+    // Two voters are isolated, and the console cannot reach two others, with which m1 has a quorum.
+    let mut fixture = ViewFixture::new(5);
+    let mut reason_at = |index: u64, leader: Option<u8>| {
+        let mut first = fixture.reply(MemberId(1), RaftState(2, leader));
+        first.status.raft_index = JsonU64(index);
+        let isolated = [2, 3].map(|id| Ok(fixture.reply(MemberId(id), RaftState(2, None))));
+        let outcomes = [Ok(first)].into_iter().chain(isolated).chain([Err("timeout".into()), Err("timeout".into())]);
+        fixture.step_with(60_000, outcomes.map(Some).collect()).health_reason()
+    };
+
+    reason_at(7, Some(4));
+    assert_eq!(reason_at(7, Some(4)), HealthReason::NoQuorum, "nothing proves a quorum yet");
+    assert_eq!(reason_at(8, Some(4)), HealthReason::Unreachable);
+    assert_eq!(reason_at(8, Some(4)), HealthReason::Unreachable, "a pause between writes changes nothing");
+    assert_eq!(reason_at(8, None), HealthReason::NoQuorum);
+}
