@@ -75,6 +75,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
             (routes::cluster_metrics(cluster?), "View charts")
         }
         C::CompactionDisabled => return None,
+        C::RequestsFailing => (routes::cluster_activity(cluster?), "View clients"),
         code if code.policy().input == Input::Activity => (routes::cluster_activity(cluster?), "View activity"),
         C::ConsistencyUnverified => (routes::cluster_maintenance(cluster?), "Check consistency"),
         C::Drift => (routes::cluster_config(cluster?), "View differences"),

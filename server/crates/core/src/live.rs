@@ -11,6 +11,7 @@ pub(crate) mod fixtures;
 mod hub;
 mod link;
 mod load;
+mod outcomes;
 mod peers;
 mod poll_schedule;
 mod poller;

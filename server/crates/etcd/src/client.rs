@@ -68,7 +68,7 @@ impl MemberClient {
     pub async fn open_tunnel(&self) {
         if self.shared.endpoint.via != EndpointTransport::Direct {
             let channel = self.state().channel.clone();
-            has_leader(&channel, self.first_response_timeout()).await;
+            has_leader(self.connection(&channel, None), self.first_response_timeout()).await;
         }
     }
 
@@ -208,7 +208,7 @@ impl MemberClient {
     ) -> Result<T, EtcdError> {
         let (generation, connection) = {
             let state = self.state();
-            (state.generation, Connection { channel: state.channel.clone(), token: state.token.clone() })
+            (state.generation, self.connection(&state.channel, state.token.clone()))
         };
         let first = request.clone();
         let first = with_deadline(deadline, async {
@@ -256,7 +256,7 @@ impl MemberClient {
             if started.elapsed() >= LOGIN_TIMEOUT {
                 return Err(EtcdError::Deadline { deadline: LOGIN_TIMEOUT.max(deadline) });
             }
-            if !has_leader(channel, deadline).await {
+            if !has_leader(self.connection(channel, None), deadline).await {
                 return Err(EtcdError::Deadline { deadline });
             }
         }
@@ -268,7 +268,7 @@ impl MemberClient {
         // If certificates are configured, the password is only sent over TLS.
         let would_bypass_tls = endpoint.access.has_tls() && !endpoint.url.starts_with("https:");
         let Some(login) = endpoint.access.login.as_ref().filter(|_| !would_bypass_tls) else { return Ok(None) };
-        let etcd = client(Connection { channel: channel.clone(), token: None }).await?;
+        let etcd = client(self.connection(channel, None)).await?;
         let (user, password) = (login.user.clone(), login.password.expose_secret().to_owned());
         let reply = match etcd.auth_client().authenticate(user, password).await.map_err(EtcdError::from) {
             Err(EtcdError::Refused { message, .. }) if message.contains("authentication is not enabled") => {
@@ -293,6 +293,10 @@ impl MemberClient {
         }
     }
 
+    fn connection(&self, channel: &Channel, token: Option<HeaderValue>) -> Connection {
+        Connection { channel: channel.clone(), token, url: self.shared.endpoint.url.as_str().into() }
+    }
+
     fn state(&self) -> MutexGuard<'_, ConnectionState> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -304,9 +308,9 @@ async fn client(connection: Connection) -> Result<etcd_client::Client, EtcdError
 }
 
 /// Whether the member responds and has a leader. etcd checks the leader requirement before it asks for a login.
-async fn has_leader(channel: &Channel, deadline: Duration) -> bool {
+async fn has_leader(connection: Connection, deadline: Duration) -> bool {
     let status = async {
-        let channel = Connection { channel: channel.clone(), token: None }.into_client_channel();
+        let channel = connection.into_client_channel();
         let options = etcd_client::ConnectOptions::new().with_require_leader(true);
         etcd_client::Client::from_channel(channel, Some(options)).await?.maintenance_client().status().await?;
         Ok::<(), EtcdError>(())

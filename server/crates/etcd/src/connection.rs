@@ -1,8 +1,12 @@
-//! A gRPC channel that adds the auth token to every request, whichever library makes the request.
+//! A gRPC channel that adds the auth token to every request and counts the failures, whichever library makes the request.
 
+use crate::own_failures;
 use etcd_client::Channel as AnyChannel;
 use http::{HeaderValue, Request, Response};
+use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
+use tonic::Code;
 use tonic::body::Body;
 use tonic::client::GrpcService;
 use tonic::transport::Channel;
@@ -16,21 +20,20 @@ const TOKEN_HEADER: &str = "token";
 pub struct Connection {
     pub channel: Channel,
     pub token: Option<HeaderValue>,
+    /// The member's client URL.
+    pub url: Arc<str>,
 }
 
 impl Connection {
     pub fn into_client_channel(self) -> AnyChannel {
-        match self.token {
-            None => AnyChannel::Tonic(self.channel),
-            Some(_) => AnyChannel::Custom(BoxCloneSyncService::new(self.map_err(Into::into))),
-        }
+        AnyChannel::Custom(BoxCloneSyncService::new(self.map_err(Into::into)))
     }
 }
 
 impl Service<Request<Body>> for Connection {
     type Response = Response<Body>;
     type Error = <Channel as GrpcService<Body>>::Error;
-    type Future = <Channel as Service<Request<Body>>>::Future;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         Service::poll_ready(&mut self.channel, context)
@@ -40,6 +43,17 @@ impl Service<Request<Body>> for Connection {
         if let Some(token) = &self.token {
             request.headers_mut().insert(TOKEN_HEADER, token.clone());
         }
-        Service::call(&mut self.channel, request)
+
+        let (url, uri) = (self.url.clone(), request.uri().clone());
+        let response = Service::call(&mut self.channel, request);
+        Box::pin(async move {
+            let response = response.await?;
+            // A failed unary request has no body, so its status is in the headers.
+            let code = response.headers().get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
+            if let Some(code) = code.filter(|code| *code != Code::Ok) {
+                own_failures::record(&url, uri.path(), code);
+            }
+            Ok(response)
+        })
     }
 }

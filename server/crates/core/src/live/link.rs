@@ -137,6 +137,11 @@ impl MemberLink {
         result.map_err(|e| e.to_string())
     }
 
+    /// The client of the open connection, if there is one.
+    pub fn client(&self) -> Option<MemberClient> {
+        self.connection.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.peek()?.clone().ok()
+    }
+
     fn connect(&self) -> SharedConnectFuture {
         let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         slot.get_or_insert_with(|| {

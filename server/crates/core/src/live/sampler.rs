@@ -6,7 +6,7 @@ use super::trend::TrendBuffer;
 use quorate_domain::clusters::MemberStatus;
 use quorate_domain::clusters::listeners::MetricsListeners;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::history::{LatestLoad, RecentMemberMetrics, RecentMetrics, Sample};
+use quorate_domain::monitoring::history::{LatestLoad, RecentMemberMetrics, RecentMetrics, RequestOutcome, Sample};
 use quorate_domain::{MemberId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -54,6 +54,7 @@ struct MemberSamples {
     /// The number of consecutive failed scrapes, and the last error.
     scrape_failures: Option<(u32, String)>,
     latest: LatestLoad,
+    outcomes: Vec<RequestOutcome>,
 }
 
 struct SamplePoint {
@@ -80,12 +81,16 @@ impl Samples {
         let member = self.members.entry(id).or_default();
         let (mut latencies, mut rate) = ([None; 3], None);
         let mut earlier = None;
+        member.outcomes.retain(|outcome| is_within_window(RequestOutcome::WINDOW_MILLIS, outcome.at, at));
         if let (Some((previous_at, previous)), Some((now, current))) = (&member.reading, &reading) {
             let elapsed = now.duration_since(*previous_at);
             if !elapsed.is_zero() && elapsed < MAX_READING_GAP {
                 earlier = Some((previous, elapsed.as_secs_f64()));
                 latencies = current.latencies(previous);
                 rate = current.requests_since(previous).map(|count| count / elapsed.as_secs_f64());
+                if !current.load.has_restarted_since(&previous.load) {
+                    member.outcomes.extend(current.outcomes.since(&previous.outcomes, at));
+                }
             }
         }
         member.latest = reading.as_ref().map(|(_, current)| current.latest_load(id, earlier)).unwrap_or_default();
@@ -169,10 +174,19 @@ impl MemberSamples {
             peer_rtt_micros: median(2),
             growth: self.growth(),
             latest: self.latest.clone(),
+            outcomes: self.relevant_outcomes(),
             quota: self.reading.as_ref().and_then(|(_, reading)| reading.quota).map(|bytes| bytes as u64),
             // A single failure can be a restart.
             scrape_error: self.scrape_failures.as_ref().filter(|(count, _)| *count > 1).map(|(_, error)| error.clone()),
         })
+    }
+
+    /// Findings are evaluated every second, so the methods that never failed are left out.
+    fn relevant_outcomes(&self) -> Vec<RequestOutcome> {
+        let is_relevant = |outcome: &&RequestOutcome| {
+            outcome.explains_failures() || self.outcomes.iter().any(|o| o.method == outcome.method && o.code != "OK")
+        };
+        self.outcomes.iter().filter(is_relevant).cloned().collect()
     }
 
     /// Returns the database growth in bytes per second. Uses the lower rate of the two halves of the last hour, so that

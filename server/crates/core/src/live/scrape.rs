@@ -3,6 +3,7 @@
 //! parsed.
 
 use super::load::Load;
+use super::outcomes::Outcomes;
 use super::peers::PeerReading;
 use quorate_domain::MemberId;
 use quorate_domain::monitoring::history::LatestLoad;
@@ -28,6 +29,7 @@ pub(super) struct MetricsReading {
     rtt: Buckets,
     pub peers: PeerReading,
     pub load: Load,
+    pub outcomes: Outcomes,
     requests: Option<f64>,
     pub quota: Option<f64>,
     pub watchers: Option<f64>,
@@ -47,6 +49,7 @@ impl MetricsReading {
             } else {
                 reading.parse_scalar(line);
                 reading.load.parse_line(line);
+                reading.outcomes.parse_line(line);
                 continue;
             };
             if let Some((micros, count)) = parse_bucket(rest) {

@@ -200,3 +200,35 @@ async fn old_release_list_is_reported_unless_the_check_is_off() {
         assert_eq!(has_finding(&fixture, FindingCode::ReleaseListOutdated).await, report);
     }
 }
+
+async fn assert_only_failures_of_other_clients_are_reported(version: &str) {
+    let fixture = Fixture::on_system_clock(EtcdCluster::start_version(version, 1).await, |_| {}).await;
+    let own = fixture.etcd.client(0);
+    let mut other =
+        quorate_etcd::etcd_client::Client::connect([fixture.etcd.member(0).client_url()], None).await.unwrap();
+    let future = quorate_etcd::etcd_client::GetOptions::new().with_revision(1000);
+
+    let permit = fixture.permit::<act::ViewClusters>().await;
+    for _ in 0..300 {
+        // etcd rejects an empty key.
+        assert!(own.canary_delete(b"", SETTLE_TIMEOUT).await.is_err());
+        assert!(other.put("", "value", None).await.is_err());
+        assert!(other.get("key", Some(future.clone())).await.is_err());
+
+        let findings = fixture.console.monitoring.cluster_findings(&permit).unwrap().into_iter();
+        let failing = findings.map(|status| status.finding).filter(|found| found.code == FindingCode::RequestsFailing);
+        let subjects: Vec<String> = failing.map(|finding| finding.subject).collect();
+        if !subjects.is_empty() {
+            return assert_eq!(subjects, ["Put InvalidArgument"], "etcd {version}");
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    panic!("the failures on etcd {version} were not reported");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_only_failures_of_other_clients_are_reported() {
+    let versions = quorate_domain::etcd::version::LATEST_RELEASES.map(|version| version.to_string());
+    futures::future::join_all(versions[1..].iter().map(|v| assert_only_failures_of_other_clients_are_reported(v)))
+        .await;
+}

@@ -79,8 +79,12 @@ impl Fixture {
 
     /// Starts a console that runs in real time, and waits until it sees the cluster as healthy.
     pub async fn with_system_clock(size: usize, configure: impl FnOnce(&mut Config)) -> Self {
-        let fixture = Self::build(EtcdCluster::start(size).await, Some(Arc::new(SystemClock)), configure).await;
-        fixture.wait_until_healthy(size).await;
+        Self::on_system_clock(EtcdCluster::start(size).await, configure).await
+    }
+
+    pub async fn on_system_clock(etcd: EtcdCluster, configure: impl FnOnce(&mut Config)) -> Self {
+        let fixture = Self::build(etcd, Some(Arc::new(SystemClock)), configure).await;
+        fixture.wait_until_healthy(fixture.etcd.len()).await;
         fixture
     }
 

@@ -18,6 +18,7 @@ mod policy;
 mod readiness;
 mod renewal;
 mod replay;
+mod requests;
 mod resources;
 mod restoring;
 mod rules;

@@ -225,6 +225,29 @@ pub struct RecentMemberMetrics {
     /// Why `/metrics` cannot be read, if at least the last two attempts failed.
     pub scrape_error: Option<String>,
     pub latest: LatestLoad,
+    #[serde(default)]
+    pub outcomes: Vec<RequestOutcome>,
+}
+
+/// The number of unary requests of other clients that ended with one gRPC code, between two scrapes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RequestOutcome {
+    /// The time of the later scrape, which is the same for all members.
+    pub at: Timestamp,
+    pub method: String,
+    pub code: String,
+    pub count: u64,
+}
+
+impl RequestOutcome {
+    /// The number of scrapes whose outcomes are kept.
+    pub const SCRAPES: usize = 3;
+    pub const WINDOW_MILLIS: i64 = Self::SCRAPES as i64 * 60_000 - 30_000;
+
+    /// A login follows an expired token. `etcdctl endpoint health` lists the alarms after a read that may be denied.
+    pub fn explains_failures(&self) -> bool {
+        self.code == "OK" && matches!(self.method.as_str(), "Authenticate" | "Alarm")
+    }
 }
 
 /// A member's load at its last scrape. Rates are per second, since the scrape before.

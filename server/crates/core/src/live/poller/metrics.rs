@@ -5,6 +5,7 @@ use super::Poller;
 use crate::live::poll_schedule::{SCRAPE_INTERVAL, first_scrape_delay};
 use crate::live::scrape::MetricsReading;
 use quorate_domain::clusters::{ClusterView, MemberView, Reachability};
+use quorate_etcd::own_failures;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,7 +35,14 @@ impl Poller {
                 let text = link.metrics(Some(id), listener.as_deref(), SCRAPE_TIMEOUT).await;
                 let text = text.inspect_err(|reason| tracing::debug!(%cluster, %reason, "cannot read etcd's metrics"));
                 let error = text.as_ref().err().cloned();
-                let reading = text.ok().map(|text| (Instant::now(), MetricsReading::parse(&text)));
+                let mut reading = text.ok().map(|text| (Instant::now(), MetricsReading::parse(&text)));
+                if let Some((_, reading)) = &mut reading {
+                    match link.client() {
+                        Some(client) => reading.outcomes.subtract(own_failures(&client.endpoint().url)),
+                        None => reading.outcomes = Default::default(),
+                    }
+                }
+
                 let mut samples = sampler.lock();
                 let [fsync, commit, rtt] = samples.record_sample(at, id, name, &status, reading);
                 samples.record_scrape(id, error);

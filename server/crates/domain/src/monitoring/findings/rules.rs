@@ -2,7 +2,7 @@
 
 use super::{
     Comparison, Finding, FindingCode as Code, Inspection, Investigation, Severity, Thresholds, availability, causes,
-    explanations, fixes, integrity, readiness, resources, restoring, selection,
+    explanations, fixes, integrity, readiness, requests, resources, restoring, selection,
 };
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
@@ -120,6 +120,7 @@ fn apply_rules(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(operation.and_then(|operation| paused_operation_finding(operation, now)));
     findings.extend(overdue_maintenance(observed));
     findings.extend(integrity::findings(observed));
+    findings.extend(requests::findings(observed));
     findings.extend(resources::findings(observed));
     findings.extend(readiness::findings(observed));
     findings.extend(explanations::findings(observed));

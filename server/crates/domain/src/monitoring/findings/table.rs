@@ -129,6 +129,11 @@ findings! {
         ACTIVITY.dismissible().hidden_by(&[C::LoginFailed]).delays(15, 120),
         ["Ten TLS errors from one address, or ten wrong passwords for one user, in a minute",
          "Warning", "Correct the client's certificate or password"];
+    // The delay outlasts one scrape, so the failures of an outage that has just ended do not alert.
+    RequestsFailing = "requests_failing", "Requests keep failing", "monitoring#failing-requests",
+        from(Metrics).planned().dismissible().hidden_by(&[C::NoSpace, C::Corrupt]).delays(75, 180),
+        ["Requests of other clients have [failed](#failing-requests) with one gRPC code for three minutes",
+         "Warning", "Correct the client or its role"];
     PeerLinkDown = "peer_link_down", "Peer link down", "troubleshooting#network-faults",
         ACTIVITY.delays(15, 120),
         ["Two healthy members cannot reach each other",

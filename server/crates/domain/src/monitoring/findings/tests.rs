@@ -154,6 +154,7 @@ impl SimulatedCluster {
 
 fn empty_member_metrics() -> RecentMemberMetrics {
     RecentMemberMetrics {
+        outcomes: Vec::new(),
         latest: Default::default(),
         id: MemberId(2),
         fsync_micros: None,

@@ -1,0 +1,133 @@
+//! Requests that keep failing. They show that clients have a problem, whatever its cause.
+
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
+use crate::Timestamp;
+use crate::monitoring::history::RequestOutcome;
+use std::collections::BTreeSet;
+
+/// A client that tries every ten seconds reaches this.
+const MIN_FAILURES_PER_MINUTE: u64 = 3;
+/// Several concurrent requests can carry the same expired token.
+const FAILURES_PER_LOGIN: u64 = 3;
+/// A busy cluster always has a few timeouts.
+const MIN_TRANSIENT_PERCENT: u64 = 5;
+
+/// What applications call. Tools for administration provoke errors on purpose, such as by adding a user that exists.
+const METHODS: [&str; 13] = [
+    "Range",
+    "Put",
+    "DeleteRange",
+    "Txn",
+    "LeaseGrant",
+    "LeaseRevoke",
+    "LeaseTimeToLive",
+    "MemberList",
+    "Authenticate",
+    "Lock",
+    "Unlock",
+    "Campaign",
+    "Proclaim",
+];
+
+/// `None` for the errors of ordinary clients, such as a compacted revision, an expired lease or a cancelled request.
+fn likely_meaning(method: &str, code: &str) -> Option<&'static str> {
+    Some(match (method, code) {
+        ("Authenticate", "InvalidArgument") => "A client probably has a wrong user name or password.",
+        (_, "PermissionDenied") => "A client probably uses keys that its role does not permit.",
+        (_, "Unauthenticated") => "A client probably keeps using a token that is no longer valid.",
+        (_, "InvalidArgument") => "A client probably does not log in, or sends requests that are too large or invalid.",
+        (_, "ResourceExhausted") => "The requests are probably too large, or etcd is overloaded.",
+        ("Lock" | "Campaign", _) => return None,
+        (_, "Unavailable" | "DeadlineExceeded" | "Unknown" | "Internal") => {
+            "etcd probably responds too slowly. Check its disks and its peer network."
+        }
+        _ => return None,
+    })
+}
+
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    // A learner rejects most requests by design, and clients then try a voter.
+    let voters = observed.recent.members.iter().filter(|member| observed.view.voters().any(|v| v.id == member.id));
+    failing_requests(&Vec::from_iter(voters.flat_map(|member| &member.outcomes)))
+}
+
+fn failing_requests(outcomes: &[&RequestOutcome]) -> Vec<Finding> {
+    let relevant = outcomes.iter().filter(|outcome| METHODS.contains(&outcome.method.as_str()));
+    let kinds: BTreeSet<(&str, &str, &str)> = relevant
+        .filter_map(|outcome| Some((&*outcome.method, &*outcome.code, likely_meaning(&outcome.method, &outcome.code)?)))
+        .collect();
+    let scrapes: BTreeSet<Timestamp> = outcomes.iter().map(|outcome| outcome.at).collect();
+
+    let finding = |(method, code, meaning): (&str, &str, &str)| {
+        let counts = scrapes.iter().filter_map(|at| unexplained_failures(outcomes, *at, method, code));
+        let counts: Vec<u64> = counts.collect();
+        let latest = counts.last().filter(|_| counts.len() >= RequestOutcome::SCRAPES)?;
+
+        let evidence = format!(
+            "{method} requests keep failing with the gRPC code {code}, about {latest} times a minute. {meaning} etcd \
+             does not record which client it is, so check the clients' logs."
+        );
+        Some(Finding::new(Code::RequestsFailing, Severity::Warning, evidence).with_subject(format!("{method} {code}")))
+    };
+    kinds.into_iter().filter_map(finding).collect()
+}
+
+/// The failures of one minute on all members, if there are more than ordinary clients cause.
+fn unexplained_failures(outcomes: &[&RequestOutcome], at: Timestamp, method: &str, code: &str) -> Option<u64> {
+    let count = |method: &str, code: Option<&str>| -> u64 {
+        let matching = outcomes.iter().filter(|outcome| outcome.at == at && outcome.method == method);
+        matching.filter(|outcome| code.is_none_or(|code| outcome.code == code)).map(|outcome| outcome.count).sum()
+    };
+
+    let ordinary = match (method, code) {
+        ("Range", "PermissionDenied") => count("Alarm", Some("OK")),
+        ("Authenticate", "InvalidArgument") | (_, "PermissionDenied" | "ResourceExhausted") => 0,
+        (_, "Unauthenticated" | "InvalidArgument") => count("Authenticate", Some("OK")) * FAILURES_PER_LOGIN,
+        _ => count(method, None) * MIN_TRANSIENT_PERCENT / 100,
+    };
+    Some(count(method, Some(code))).filter(|failures| *failures >= ordinary + MIN_FAILURES_PER_MINUTE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The subjects of the findings after `minutes` with the same outcomes.
+    fn reported(minutes: i64, each_minute: &[(&str, &str, u64)]) -> Vec<String> {
+        let outcomes = (0..minutes).flat_map(|minute| {
+            each_minute.iter().map(move |(method, code, count)| RequestOutcome {
+                at: Timestamp(minute * 60_000),
+                method: (*method).into(),
+                code: (*code).into(),
+                count: *count,
+            })
+        });
+        let outcomes: Vec<_> = outcomes.collect();
+        failing_requests(&Vec::from_iter(&outcomes)).into_iter().map(|finding| finding.subject).collect()
+    }
+
+    #[test]
+    fn failures_of_three_minutes_are_reported_by_method_and_code() {
+        let denied = [("Range", "PermissionDenied", 60), ("Range", "OK", 1_000_000), ("Authenticate", "OK", 60)];
+        assert_eq!(reported(3, &denied), ["Range PermissionDenied"]);
+        assert_eq!(reported(2, &denied), [""; 0]);
+
+        // The client uses the members in turn.
+        assert_eq!(reported(3, &[("Txn", "InvalidArgument", 1); 3]), ["Txn InvalidArgument"]);
+        assert_eq!(reported(3, &[("Put", "Unavailable", 20), ("Put", "OK", 80)]), ["Put Unavailable"]);
+    }
+
+    #[test]
+    fn errors_of_ordinary_clients_are_not_reported() {
+        for outcomes in [
+            &[("Range", "OutOfRange", 60), ("Range", "Canceled", 60), ("LeaseRevoke", "NotFound", 60)][..],
+            &[("Range", "Unauthenticated", 40), ("Put", "InvalidArgument", 40), ("Authenticate", "OK", 20)],
+            &[("Authenticate", "FailedPrecondition", 60), ("UserAdd", "InvalidArgument", 60)],
+            &[("Range", "PermissionDenied", 18), ("Alarm", "OK", 18)],
+            &[("Range", "Unknown", 20), ("Range", "OK", 10_000), ("Lock", "DeadlineExceeded", 60)],
+            &[("Put", "PermissionDenied", 2)],
+        ] {
+            assert_eq!(reported(3, outcomes), [""; 0], "{outcomes:?}");
+        }
+    }
+}
