@@ -4,6 +4,7 @@ pub(crate) mod console_backups;
 mod continuous;
 pub mod drills;
 mod gate;
+mod losses;
 mod protection;
 mod recovery_sheet;
 pub(crate) mod restore_marker;

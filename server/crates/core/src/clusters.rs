@@ -3,6 +3,7 @@
 
 mod clock_check;
 mod credentials;
+mod expected;
 mod fleet;
 mod journals;
 mod links;
@@ -32,7 +33,7 @@ const OUTPUT_PAGE_SIZE: u32 = 1000;
 
 area! {
     Clusters { hosts: Hosts }
-    state { link_cache: LinkCache, clock_checks: clock_check::ClockChecks }
+    state { link_cache: LinkCache, clock_checks: clock_check::ClockChecks, expected_states: expected::ExpectedStates }
 }
 
 #[quorate_macros::boxed_futures]

@@ -138,6 +138,7 @@ impl Console {
         self.backups.clean_up_console_backups().await?;
         self.backups.recover_interrupted_drills(restored.is_some()).await?;
         self.backups.queue_due_content_checks().await?;
+        self.clusters.load_expected_states().await?;
         self.clusters.start_polling_all_clusters().await?;
         self.backups.start_continuous_backups().await?;
         self.hosts.scan_new_hosts().await?;
@@ -161,6 +162,7 @@ impl Console {
         self.history.start_history_jobs(jobs);
         self.backups.start_snapshot_schedule_job(jobs);
         self.backups.start_revision_sample_job(jobs);
+        self.backups.start_expected_state_job(jobs);
         self.backups.start_drill_job(jobs);
         self.backups.start_drill_cleanup_job(jobs);
         self.backups.start_console_backup_job(jobs);

@@ -33,6 +33,7 @@ use crate::clock::Clock;
 use async_trait::async_trait;
 use hub::Hub;
 use poller::{Poller, PollerInputs, RefreshRequest};
+use quorate_domain::clusters::expected::LossSummary;
 use quorate_domain::clusters::fleet::ClusterNotes;
 use quorate_domain::clusters::listeners::{MetricsListeners, resolve_listener_url};
 use quorate_domain::clusters::live::LiveMessage;
@@ -43,7 +44,7 @@ use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::history::{RecentMetrics, Sample};
 use quorate_domain::monitoring::trend::Trend;
 use quorate_domain::{ClusterId, HostId, MemberId, OperationId, Timestamp};
-use quorate_etcd::MemberEndpoint;
+use quorate_etcd::{MemberClient, MemberEndpoint};
 use recorder::{EventBatch, EventRecorder};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -249,9 +250,16 @@ impl ClusterMonitor {
         self.update_inputs(cluster, |inputs| inputs.unfenced = hosts);
     }
 
-    /// Sets the titles of the findings that put a responding cluster at risk, and publishes a view immediately.
-    pub fn set_risk_findings(&self, cluster: &ClusterId, hazards: Vec<String>) {
-        self.update_inputs(cluster, |inputs| inputs.hazards = hazards);
+    /// Sets the titles of the findings that put a responding cluster at risk, and its worst loss. Publishes a view
+    /// immediately.
+    pub fn set_risk_findings(&self, cluster: &ClusterId, hazards: Vec<String>, loss: Option<LossSummary>) {
+        self.update_inputs(cluster, |inputs| (inputs.hazards, inputs.loss) = (hazards, loss));
+    }
+
+    /// The open connections to the healthy voters, followers first. Sharing them saves a handshake and a login.
+    pub(crate) fn voter_clients(&self, cluster: &ClusterId) -> Vec<MemberClient> {
+        let links = self.inner.hub.sampler(cluster).map(|sampler| sampler.lock().voters.clone()).unwrap_or_default();
+        links.iter().filter_map(|link| link.client()).collect()
     }
 
     /// Sets the inputs of the members' verdicts, and publishes a view immediately if they changed.

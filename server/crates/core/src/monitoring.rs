@@ -11,6 +11,7 @@ mod expiry;
 mod former_members;
 mod heartbeat;
 mod inspection;
+mod losses;
 mod records;
 mod silences;
 

@@ -1,5 +1,6 @@
 //! Cluster snapshots and console backups.
 
+pub mod before_loss;
 pub mod console_backup;
 pub mod continuous;
 pub mod protection;

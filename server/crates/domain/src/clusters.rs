@@ -12,6 +12,7 @@ pub mod connect;
 pub mod consistency;
 pub mod delta;
 pub mod discovery;
+pub mod expected;
 pub mod fleet;
 pub mod hash_cost;
 mod health;
@@ -264,6 +265,9 @@ pub struct ClusterView {
     /// Titles of the critical findings that polls cannot detect, such as a member that would not survive a restart.
     #[serde(default)]
     pub hazards: Vec<String>,
+    /// The worst loss of data, fault tolerance or a volume that is neither repaired nor accepted; omitted if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<expected::LossSummary>,
     /// Current poll interval in milliseconds.
     pub tick_millis: u32,
     /// Labels, maintenance window and approval settings.

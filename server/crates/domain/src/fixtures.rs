@@ -49,6 +49,7 @@ pub fn snapshot() -> Snapshot {
         required_keys: Vec::new(),
         too_new_for: None,
         discarded: false,
+        after_loss: false,
         discovered: false,
         unavailable: None,
         archived: false,
@@ -166,6 +167,7 @@ pub fn cluster_view() -> ClusterView {
         operation: None,
         unfenced: Vec::new(),
         hazards: Vec::new(),
+        loss: None,
         tick_millis: 1000,
         notes: ClusterNotes::default(),
     }

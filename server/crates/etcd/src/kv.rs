@@ -215,8 +215,18 @@ impl MemberClient {
     /// Reads several keys in one transaction and returns those that exist, in the order of `keys`. At most 128 keys are
     /// allowed (etcd's default `--max-txn-ops`).
     pub async fn get_many(&self, keys: &[&[u8]], deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
+        self.get_many_like(keys, &Range::default(), deadline).await
+    }
+
+    /// Like [`Self::get_many`], with the options of `like`.
+    pub async fn get_many_like(
+        &self,
+        keys: &[&[u8]],
+        like: &Range,
+        deadline: Duration,
+    ) -> Result<Vec<Pair>, EtcdError> {
         self.call(deadline, async |etcd| {
-            let reads = keys.iter().map(|key| TxnOp::get(*key, None)).collect::<Vec<_>>();
+            let reads = keys.iter().map(|key| TxnOp::get(*key, Some(like.options().1))).collect::<Vec<_>>();
             let reply = kv(&etcd).txn(Txn::new().and_then(reads)).await?;
             let mut pairs = Vec::new();
             for response in reply.op_responses() {

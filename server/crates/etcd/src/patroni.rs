@@ -119,6 +119,12 @@ impl MemberClient {
         Ok(clusters)
     }
 
+    /// Whether the Patroni cluster with the key prefix `prefix` is in maintenance mode.
+    pub async fn is_patroni_paused(&self, prefix: &str, deadline: Duration) -> Result<bool, EtcdError> {
+        let config = self.range(&Range::single(format!("{prefix}config")), deadline).await?.pairs.pop();
+        Ok(config.is_some_and(|config| PatroniConfig::parse(&config.value).paused))
+    }
+
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
         let prefix = format!("{}members/", scope.prefix());
         let end = RangeEnd::of_prefix(prefix.as_bytes());

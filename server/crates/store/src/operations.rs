@@ -110,7 +110,7 @@ use select;
 
 const READ_ACTION: &str = "reading operations";
 
-fn state_from_row(row: &SqliteRow) -> Result<OperationState> {
+pub(crate) fn state_from_row(row: &SqliteRow) -> Result<OperationState> {
     let text: String = row.cell("state")?;
     OperationState::parse(&text)
         .ok_or_else(|| StoreError::Corrupt { detail: format!("unknown operation state: {text}") })

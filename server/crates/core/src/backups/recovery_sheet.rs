@@ -44,12 +44,12 @@ impl Backups {
         let mut sections = if clusters.is_empty() { NO_CLUSTER.to_owned() } else { String::new() };
         for cluster in &clusters {
             let mut own = snapshots.iter().filter(|row| row.cluster.as_ref() == Some(&cluster.id));
-            let mut restorable = own.clone().filter(|row| row.can_be_latest());
+            let mut restorable = own.clone().filter(|row| row.can_be_latest() && !row.after_loss);
             let latest = restorable.find_map(|row| Some((row, external.iter().find(|vault| vault.id == row.vault)?)));
 
             // A manifest does not record a downgrade, and its update after a restore can fail.
             let newer = own.clone().take_while(|row| latest.is_none_or(|(latest, _)| latest.id != row.id));
-            let skipped = newer.filter(|row| row.discarded || row.too_new_for.is_some());
+            let skipped = newer.filter(|row| row.discarded || row.after_loss || row.too_new_for.is_some());
             let skipped: Vec<&str> = skipped.map(|row| row.name.as_str()).collect();
             sections += &cluster_section(cluster, latest, &skipped);
 

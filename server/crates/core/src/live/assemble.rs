@@ -168,6 +168,7 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
         operation: context.operation.clone(),
         unfenced: Vec::new(),
         hazards: Vec::new(),
+        loss: None,
         tick_millis: 0,
         notes: ClusterNotes::default(),
     };

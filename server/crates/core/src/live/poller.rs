@@ -21,6 +21,7 @@ use super::recorder::EventBatch;
 use super::sampler::Sampler;
 use super::{EndpointResolver, MemberAddress};
 use crate::clock::Clock;
+use quorate_domain::clusters::expected::LossSummary;
 use quorate_domain::clusters::fleet::ClusterNotes;
 use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::clusters::{
@@ -56,6 +57,7 @@ pub(super) struct PollerInputs {
     pub notes: ClusterNotes,
     pub unfenced: Vec<String>,
     pub hazards: Vec<String>,
+    pub loss: Option<LossSummary>,
     pub assessment: Assessment,
     /// The number of reconnect requests so far.
     pub reconnects: u64,
@@ -498,7 +500,8 @@ impl Poller {
             taken_at,
         };
         let mut view = assemble(&context, self.previous.as_deref());
-        (view.notes, view.unfenced, view.hazards) = (inputs.notes, inputs.unfenced, inputs.hazards);
+        (view.notes, view.unfenced) = (inputs.notes, inputs.unfenced);
+        (view.hazards, view.loss) = (inputs.hazards, inputs.loss);
         view.judge(self.previous.as_deref(), &self.witnesses.evidence(&view), &inputs.assessment);
         view.quota = self.sampler.lock().quota(view.quota, view.members.iter().map(|member| member.id));
         self.list.applied = min_applied_index(self.list.applied, &view);
@@ -523,8 +526,18 @@ impl Poller {
         );
         view.tick_millis = u32::try_from(tick.as_millis()).unwrap_or(u32::MAX);
         self.sampler.lock().ring.record_view(&view);
+        self.sampler.lock().voters = self.healthy_voter_links(&view);
         self.publish_with_events(view, taken_at);
         tick
+    }
+
+    /// Followers first.
+    fn healthy_voter_links(&self, view: &ClusterView) -> Vec<Arc<MemberLink>> {
+        let is_healthy_voter =
+            |id| view.members.iter().any(|m| m.id == id && m.role == MemberRole::Voter && m.is_healthy());
+        let mut slots: Vec<_> = self.slots.iter().filter(|slot| is_healthy_voter(slot.member.config.id)).collect();
+        slots.sort_by_key(|slot| Some(slot.member.config.id) == view.leader);
+        slots.into_iter().map(|slot| slot.link.clone()).collect()
     }
 
     fn should_poll_for_subscribers(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The recent metrics of one cluster, in memory: the samples that are not stored yet, and the last hour for findings.
 
+use super::link::MemberLink;
 use super::peers::PeerReading;
 use super::scrape::MetricsReading;
 use super::trend::TrendBuffer;
@@ -37,6 +38,7 @@ pub(super) struct Samples {
     pub ring: TrendBuffer,
     pub unsaved: Vec<Sample>,
     pub listeners: MetricsListeners,
+    pub voters: Vec<Arc<MemberLink>>,
     members: BTreeMap<MemberId, MemberSamples>,
     elections: Vec<Timestamp>,
     /// The inventory's quota at the last call of [`Self::quota`].

@@ -168,6 +168,7 @@ mod tests {
                 investigation: &Default::default(),
                 comparison: None,
                 fenced_snapshots: &[],
+                losses: &Default::default(),
                 at_work: Default::default(),
                 tasks: &[],
                 thresholds: &thresholds,

@@ -4,6 +4,7 @@ use super::Monitoring;
 use crate::error::CoreError;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::at_work::AtWork;
+use quorate_domain::clusters::expected::LossSummary;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::verdict::Assessment;
 use quorate_domain::hosts::task::HostTask;
@@ -125,6 +126,7 @@ impl Monitoring {
             comparison: self.operations.last_comparison(view).as_deref(),
             fenced_snapshots: &fenced_snapshots,
             at_work: AtWork::new(&view.id, &view.notes, operations, now),
+            losses: &self.losses(&view.id),
             tasks,
             thresholds,
             now,
@@ -200,8 +202,9 @@ impl Monitoring {
             }
             let hazards: Vec<String> =
                 evaluation.findings.iter().filter(puts_cluster_at_risk).map(Finding::title).collect();
-            if hazards != view.hazards {
-                live.set_risk_findings(&view.id, hazards);
+            let loss = worst_loss(&evaluation.findings);
+            if hazards != view.hazards || loss != view.loss {
+                live.set_risk_findings(&view.id, hazards, loss);
             }
             add(Some(view), settings, evaluation);
         }
@@ -248,6 +251,12 @@ impl Monitoring {
 /// Whether a cluster with this finding must not be shown as healthy, although all its members respond.
 fn puts_cluster_at_risk(finding: &&Finding) -> bool {
     finding.severity == Severity::Critical && finding.code.policy().is_hazard
+}
+
+fn worst_loss(findings: &[Finding]) -> Option<LossSummary> {
+    let losses = findings.iter().filter(|finding| finding.code.policy().is_loss && finding.severity > Severity::Advice);
+    let worst = losses.min_by_key(|finding| (Reverse(finding.severity), finding.code))?;
+    Some(LossSummary { severity: worst.severity, title: worst.title() })
 }
 
 fn status(

@@ -18,6 +18,7 @@ pub(super) struct Records {
     changes_since_backup: HashMap<ClusterId, Vec<String>>,
     lost_authentication: Vec<ClusterId>,
     renewal_errors: HashMap<ClusterId, String>,
+    pub losses: super::losses::StoredLosses,
     pub storage_findings: Vec<Finding>,
     pub expiry_findings: Vec<Finding>,
 }
@@ -48,6 +49,7 @@ impl Monitoring {
                 .storage_findings
                 .extend(vault.unavailable.map(|problem| unavailable_storage_finding(&vault.name, &problem)));
         }
+        records.losses = self.read_losses().await?;
         records.lost_authentication = self.store.clusters_with_lost_authentication().await?;
 
         let since = self.now().plus_millis(-FAILED_RENEWAL_MILLIS);

@@ -68,6 +68,7 @@ impl Operations {
                     self.keys.evict_cluster(cluster);
                 }
                 if !summary.state.is_unfinished() {
+                    summary.cluster.iter().for_each(|cluster| self.clusters.request_comparison(cluster));
                     if let Err(error) = self.backups.remove_scratch_files(id).await {
                         tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
                     }

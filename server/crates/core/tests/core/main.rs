@@ -19,6 +19,7 @@ mod keys_operations;
 mod keys_recent;
 mod keys_undo;
 mod live;
+mod losses;
 mod opened_snapshots;
 mod point_in_time;
 mod snapshot_catalog;

@@ -401,6 +401,29 @@ async fn soak_retention_deletes_only_segments_outside_the_restore_window() {
 }
 
 #[tokio::test]
+async fn soak_retention_keeps_the_log_that_can_undo_a_mass_deletion() {
+    let fixture = continuous_backup_fixture().await;
+    fixture.put_many("/app/", 200, quorate_etcd::PutLease::None).await;
+    assert_eq!(fixture.losses().await, []);
+    fixture.delete_prefix("/app/").await;
+    fixture.pitr_wait_for_revision(5).await;
+
+    for _ in 0..3 {
+        fixture.clock.advance(10 * DAY);
+        fixture.pitr_run_maintenance().await;
+    }
+    let finding = fixture.losses().await.remove(0);
+    let params = finding.fix_params.unwrap();
+    assert_eq!((finding.fix.as_deref(), &params["from_revision"]), (Some("undo_changes"), &"5".into()));
+
+    let actor = quorate_core::Actor::cli();
+    fixture.start(&actor, &fixture.plan(&actor, "undo_changes", params).await.unwrap(), "").await.unwrap();
+    until(SETTLE_TIMEOUT, "the undo repairs the loss", async || fixture.losses().await.is_empty()).await;
+    assert_eq!(fixture.value("/app/199").await.as_deref(), Some("1"));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
 async fn soak_full_storage_interrupts_recording_without_loss() {
     let fixture = continuous_backup_fixture().await;
     fixture.set_vault_size_limit(1 << 20).await;

@@ -228,6 +228,9 @@ pub struct Snapshot {
     /// A restore discarded the snapshot's data. The snapshot is restored only if it is selected by name.
     #[serde(default)]
     pub discarded: bool,
+    /// The cluster had lost its data when the snapshot was taken, and nobody has accepted that loss.
+    #[serde(default)]
+    pub after_loss: bool,
     /// Key count and checksum, once the snapshot has been verified.
     pub content: Option<ContentSummary>,
     /// Whether the stored file is encrypted.

@@ -23,6 +23,9 @@ pub struct Baseline {
     pub volumes: Vec<Volume>,
     /// `None` if the member did not respond.
     pub revision: Option<u64>,
+    /// A volume that the member had, and now works without.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_volume: Option<VolumeChange>,
     /// The operation that takes the host down. Only such an operation reads the following fields.
     pub operation: Option<OperationId>,
     pub link_faults: Vec<LinkFault>,
@@ -151,6 +154,20 @@ impl Baseline {
         let is_accident =
             |change: &VolumeChange| now.revision.is_none() || (change.is_missing && now.revision < self.revision);
         moved.map(|(before, after)| before.change_to(after)).filter(is_accident).max_by_key(|change| change.is_missing)
+    }
+
+    /// The record of a member that is healthy in the state `now`. A member that boots without its volume can rejoin
+    /// and catch up on the disk below, so the volume stays lost until something is mounted in its place.
+    #[must_use]
+    pub fn followed_by(&self, now: Self) -> Self {
+        let changes = self.moved_volumes(&now).map(|(before, after)| before.change_to(after));
+        let is_still_missing = |change: &VolumeChange| {
+            let recorded = Volume { mount_point: change.mount_point.clone(), ..Volume::default() };
+            now.volumes.iter().any(|volume| volume.directory == change.directory && recorded.is_mounted_below(volume))
+        };
+
+        let lost_volume = self.lost_volume.clone().into_iter().chain(changes).find(is_still_missing);
+        Self { lost_volume: lost_volume.filter(|_| self.installation == now.installation), ..now }
     }
 
     /// The record to keep when a host is about to go down in the state `now`.

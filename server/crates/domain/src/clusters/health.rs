@@ -41,7 +41,7 @@ pub enum HealthReason {
     LearnerDown,
     /// A host that quorum recovery excluded is not fenced yet.
     Unfenced,
-    /// All members respond, but their data differs, a restart is not safe or the console cannot log in.
+    /// All members respond, but their data differs or is lost, a restart is not safe or the console cannot log in.
     Hazard,
     /// All members work according to their peers, but the console cannot reach some of them.
     MemberUnreachable,

@@ -12,6 +12,7 @@ mod explanations;
 mod fixes;
 mod incidents;
 mod integrity;
+mod losses;
 #[cfg(test)]
 mod model;
 mod policy;

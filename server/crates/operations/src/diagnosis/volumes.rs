@@ -86,6 +86,9 @@ impl Planner {
         // The response also proves that etcd was not stopped for an unmount since the inspection.
         state.revision = self.revision_of(record, &member.record).await;
         let known = self.clusters.baseline(&member.record, Moment::Healthy).await?;
+        if let Some(known) = &known {
+            state = known.followed_by(state);
+        }
         if state.revision.is_some() && known.is_none_or(|known| known != state && known.absent_volume(&state).is_none())
         {
             self.clusters.set_baseline(&member.record, Moment::Healthy, &state).await?;

@@ -33,7 +33,7 @@ macro_rules! select {
         sqlx::query(concat!(
             "SELECT id, vault, cluster, cluster_name, name, state, at, actor, origin, member, etcd_cluster, version, revision,
                  bytes, expected, sha256, sealed_by_etcd, content, encrypted, refused, protected, problem,
-                 alarms, omits_v2_data, required_keys, discovered, archived,
+                 alarms, omits_v2_data, required_keys, discovered, archived, after_loss,
                 (SELECT v.problem FROM vaults v WHERE v.id = snapshots.vault AND v.unavailable) AS unavailable,
                 discarded_by IS NOT NULL AS discarded,
                 (SELECT coalesce(c.running_version, c.version) FROM clusters c WHERE c.id = snapshots.cluster) AS running,
@@ -83,6 +83,7 @@ fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
         protected: row.cell("protected")?,
         problem: row.cell("problem")?,
         discarded: row.cell("discarded")?,
+        after_loss: row.cell("after_loss")?,
         too_new_for: None,
     };
     let too_new_for = row.parsed_opt("running")?.filter(|running| snapshot.is_too_new_for(*running));
@@ -293,8 +294,8 @@ impl Tx {
         let query = sqlx::query(
             "INSERT INTO snapshots (id, vault, cluster, of_cluster, cluster_name, name, state, at, actor, origin, member,
                  etcd_cluster, version, revision, bytes, expected, sha256, sealed_by_etcd, alarms, omits_v2_data,
-                 content, encrypted, refused, protected, problem, required_keys, discovered)
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                 content, encrypted, refused, protected, problem, required_keys, discovered, after_loss)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(new.id.as_str())
         .bind(new.vault.as_str())
@@ -320,7 +321,10 @@ impl Tx {
         .bind(new.encrypted)
         .bind(new.rejected_by_etcd)
         .bind(new.protected)
-        .bind(new.problem.clone()).bind(cells::json("required_keys", &new.required_keys)?).bind(new.discovered);
+        .bind(new.problem.clone())
+        .bind(cells::json("required_keys", &new.required_keys)?)
+        .bind(new.discovered)
+        .bind(new.after_loss);
         self.execute(query, "starting a snapshot").await?;
         if new.discarded {
             self.set_discarded_by(&new.id, Some("")).await?;

@@ -8,7 +8,7 @@ use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use futures::future::try_join_all;
 use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count};
-use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, VaultId};
@@ -53,11 +53,20 @@ impl Backups {
         Ok(row)
     }
 
-    /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs.
+    /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs. The last base
+    /// snapshot from before a loss stays.
     async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
+        let mut expired = bases[..count].to_vec();
+        if count > 0 {
+            let (intact_until, rows) = (self.intact_until(cluster).await, self.store.base_snapshots(cluster).await?);
+            let is_usable = |row: &&Snapshot| BaseSnapshot::of(row).is_some_and(|base| base.usable);
+            let kept = rows.iter().filter(is_usable).rfind(|row| row.is_before_loss(intact_until));
+            expired.retain(|base| kept.is_none_or(|kept| kept.id != base.id));
+        }
+
         let shared = self.shared(cluster);
         let _deleting = shared.retention.lock().await;
-        for base in &bases[..count] {
+        for base in &expired {
             if let Some(row) = self.store.snapshot(&base.id).await?
                 && !row.protected
                 && row.state != SnapshotState::Taking
@@ -81,7 +90,7 @@ impl Backups {
         // `remaining` then includes the base snapshot of a timeline that has just started.
         let timelines = self.store.log_segment_timelines(cluster).await?;
         let mut remaining = self.bases(cluster).await?;
-        remaining.retain(|base| bases[..count].iter().all(|expired| expired.id != base.id));
+        remaining.retain(|base| expired.iter().all(|expired| expired.id != base.id));
         for timeline in timelines {
             let oldest = remaining.iter().filter(|base| base.timeline == timeline).map(|base| base.revision).min();
             self.delete_segments(cluster, &timeline, oldest.unwrap_or(u64::MAX)).await?;

@@ -109,6 +109,7 @@ impl Backups {
             required_keys: Vec::new(),
             too_new_for: None,
             discarded: false,
+            after_loss: false,
             discovered: false,
             unavailable: None,
             archived: false,

@@ -9,6 +9,7 @@ use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
+use quorate_domain::backups::before_loss::always_kept;
 use quorate_domain::backups::snapshots::{
     NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
     StoragePurpose,
@@ -327,8 +328,10 @@ impl Backups {
     }
 
     /// Returns the good snapshots that exceed a schedule's retention, oldest first. With `including_next`, retention is
-    /// evaluated as if the next snapshot existed. The newest snapshot is never returned.
+    /// evaluated as if the next snapshot existed. The newest snapshot is never returned, nor is the last
+    /// one from before a loss.
     async fn expired_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
+        let intact_until = self.intact_until(&schedule.cluster).await;
         let (mut snapshots, now) = (self.store.good_snapshots_by_schedule(&schedule.id).await?, self.clock.now());
         let next = including_next.then(|| RetentionCandidate {
             id: SnapshotId::from_random(self.random()),
@@ -339,12 +342,7 @@ impl Backups {
             |row: &Snapshot| RetentionCandidate { id: row.id.clone(), at: row.at, protected: row.protected };
         let candidates: Vec<RetentionCandidate> = snapshots.iter().map(to_candidate).chain(next).collect();
         let expired = schedule.settings.retention.expired(&candidates, now);
-        // A file with a valid checksum can still fail to restore, so keep the newest snapshot whose content was
-        // verified.
-        let verified = snapshots.iter().find(|row| row.content.is_some());
-        let restorable = snapshots.iter().find(|row| row.counts_as_backup());
-        let keep: Vec<SnapshotId> =
-            verified.into_iter().chain(restorable).chain(snapshots.first()).map(|row| row.id.clone()).collect();
+        let keep: Vec<SnapshotId> = always_kept(&snapshots, intact_until).iter().map(|row| row.id.clone()).collect();
         snapshots.retain(|row| expired.contains(&row.id) && !keep.contains(&row.id));
         snapshots.reverse();
         Ok(snapshots)

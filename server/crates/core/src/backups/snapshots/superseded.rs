@@ -56,10 +56,10 @@ impl Backups {
         tx.set_backups_superseded(&record.id, self.now()).await?;
         tx.commit().await?;
 
-        // Unreachable storage must not delay the restore.
-        let service = self.clone();
-        tokio::spawn(
-            self.stop.clone().run_until_cancelled_owned(async move { service.update_manifests(before).await }),
+        let after = self.store.snapshots(&filter, u32::MAX).await?;
+        let has_changed = |row: &Snapshot| before.iter().any(|old| old.id == row.id && old.discarded != row.discarded);
+        self.rewrite_manifests(
+            after.into_iter().filter(|row| row.is_good() && has_changed(row)).map(|row| row.id).collect(),
         );
         Ok(())
     }
@@ -68,17 +68,6 @@ impl Backups {
         let access = self.clusters.load_credentials(record.access.as_ref()?).await.ok()?;
         let (user, password) = access.login()?;
         Some(RawCredentials { user: user.to_owned(), password: password.clone(), ..Default::default() })
-    }
-
-    /// A new console learns from the manifests which snapshots were discarded.
-    async fn update_manifests(&self, before: Vec<Snapshot>) {
-        for row in before {
-            if self.snapshot_row(&row.id).await.is_ok_and(|now| now.is_good() && now.discarded != row.discarded)
-                && let Err(error) = self.publish_and_rewrite_manifest(&row.id).await
-            {
-                tracing::warn!(snapshot = row.name, error = chain(&error), "cannot update the manifest of a snapshot");
-            }
-        }
     }
 
     /// Takes a snapshot and a base snapshot, so that every moment after a downgrade can be restored.

@@ -156,7 +156,8 @@ impl Backups {
         let (at, started_by) = (self.clock.now(), (request.actor.clone(), request.origin.clone()));
         let new_record = self.new_snapshot_record(&request.vault.vault, record.name.clone(), at, started_by).await?;
         let member = request.member.clone().unwrap_or_default();
-        let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, ..new_record };
+        let after_loss = self.clusters.expected(&record.id, |expected| expected.data_loss.is_some());
+        let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, after_loss, ..new_record };
         let mut tx = self.store.begin().await?;
         if let Err(error) = tx.insert_snapshot(&snapshot).await {
             let busy = matches!(&error, StoreError::Conflict { field: "", .. });
@@ -310,6 +311,10 @@ impl Backups {
         if let Some(name) = &configurations {
             storage.put_json(name, &files).await.map_err(vault_failure)?;
         }
+
+        // The comparison marks the snapshot if the cluster has lost its data.
+        cancel.run_until_cancelled(self.intact_until(&record.id)).await.ok_or(SnapshotFailure::Cancelled)?;
+        snapshot.after_loss = self.snapshot_row(&snapshot.id).await.map_err(to_failure)?.after_loss;
         let manifest = Manifest { snapshot: snapshot.clone(), configurations };
         storage.put_json(&names::manifest(&snapshot.name), &manifest).await.map_err(vault_failure)?;
         Ok(snapshot)

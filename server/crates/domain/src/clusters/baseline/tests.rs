@@ -120,3 +120,17 @@ fn repeated_begin_renews_the_record_only_before_the_boot() {
     let next_lock = Baseline { operation: Some(OperationId::from_random([1; 10])), ..booted };
     assert_eq!(disk().renewed(next_lock.clone()), next_lock);
 }
+
+#[test]
+fn volume_stays_lost_while_the_member_works_without_it() {
+    let without = disk().followed_by(root()).followed_by(at(Some(200), root()));
+    assert_eq!(without.lost_volume.as_ref().map(|change| change.mount_point.as_str()), Some(DATA));
+
+    let mut other_directory = root();
+    other_directory.volumes[0].directory = "/srv/etcd".into();
+    let reinstalled = Baseline { installation: "new".into(), ..root() };
+    for now in [disk(), on(DATA, "/dev/sdc", "c", ""), other_directory, reinstalled] {
+        assert_eq!(without.followed_by(now.clone()), now);
+        assert_eq!(disk().followed_by(now.clone()), now);
+    }
+}

@@ -1,18 +1,23 @@
 //! The operations that findings offer, with defaults for the parameters that a rule does not choose.
 
-use crate::backups::snapshots::{RescueParams, RevisionBump};
+use crate::backups::snapshots::{RescueParams, RestoreInPlaceParams, RevisionBump};
 use crate::clusters::ClusterView;
+use crate::clusters::expected::DataLoss;
 use crate::clusters::space::{DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams};
 use crate::etcd::auth::AuthenticationParams;
 use crate::etcd::version::Version;
+use crate::ids::TimelineId;
+use crate::json_u64::JsonU64;
+use crate::keys::{Key, UndoChangesParams};
 use crate::operations::OperationParams as Params;
 use crate::operations::install::InstallMember;
 use crate::operations::membership::{
-    ClusterSettings, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, SettingsParams, StartParams,
+    AddMemberParams, ClusterSettings, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams,
+    SettingsParams, StartParams,
 };
 use crate::operations::tls::{RenewParams, TlsParams};
 use crate::operations::upgrade::UpgradeParams;
-use crate::{ClusterId, MemberId};
+use crate::{ClusterId, HostId, MemberId, SnapshotId};
 
 pub(super) fn start(view: &ClusterView, members: Vec<String>) -> Params {
     Params::StartMembers(StartParams { cluster: view.id.clone(), members })
@@ -55,6 +60,27 @@ pub(super) fn recover(view: &ClusterView) -> Params {
         bump: RevisionBump::Calculated,
         token: String::new(),
     })
+}
+
+pub(super) fn restore(view: &ClusterView, snapshot: SnapshotId) -> Params {
+    let (cluster, bump) = (view.id.clone(), RevisionBump::Calculated);
+    Params::RestoreInPlace(RestoreInPlaceParams { cluster, snapshot, bump, token: String::new() })
+}
+
+pub(super) fn undo(view: &ClusterView, loss: &DataLoss, timeline: Option<TimelineId>) -> Params {
+    Params::UndoChanges(UndoChangesParams {
+        cluster: view.id.clone(),
+        from_revision: JsonU64(loss.before.revision + 1),
+        to_revision: JsonU64(loss.after.revision),
+        prefix: Key::default(),
+        include_leased: false,
+        timeline,
+        snapshot: None,
+    })
+}
+
+pub(super) fn add_members(view: &ClusterView, hosts: Vec<HostId>) -> Params {
+    Params::AddMember(AddMemberParams::new(view.id.clone(), hosts))
 }
 
 pub(super) fn repair_corruption(view: &ClusterView) -> Params {

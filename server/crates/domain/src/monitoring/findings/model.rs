@@ -170,6 +170,7 @@ impl Console {
                 investigation: &investigation,
                 comparison: Some(&comparison),
                 fenced_snapshots: &[],
+                losses: &Default::default(),
                 at_work: fixtures::at_work(&self.view, operation.as_ref()),
                 tasks: &[],
                 thresholds: &Thresholds { deliberate_stop_minutes: STOP_MINUTES, ..Thresholds::default() },

@@ -39,10 +39,13 @@ pub struct Policy {
     pub is_hazard: bool,
     /// The condition can be a deliberate choice.
     pub is_dismissible: bool,
+    /// The cluster lacks something that its record has. The finding lasts until that is repaired or accepted.
+    pub is_loss: bool,
 }
 
 pub(super) const POLLS: Policy = from(Input::Polls);
 pub(super) const OUTAGE: Policy = from(Input::Availability);
+pub(super) const LOSS: Policy = Policy { is_loss: true, ..POLLS };
 pub(super) const ACTIVITY: Policy = from(Input::Activity).planned();
 
 pub(super) const fn from(input: Input) -> Policy {
@@ -58,6 +61,7 @@ pub(super) const fn from(input: Input) -> Policy {
         always_alerts: false,
         is_hazard: false,
         is_dismissible: false,
+        is_loss: false,
     }
 }
 

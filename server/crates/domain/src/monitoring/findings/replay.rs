@@ -5,6 +5,7 @@ use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
 use crate::clusters::ClusterView;
 use crate::clusters::at_work::AtWork;
+use crate::clusters::expected::Losses;
 use crate::hosts::task::HostTask;
 use crate::keys::Key;
 use crate::monitoring::activity::{Activity, LinkQuality, MemberActivity};
@@ -31,6 +32,8 @@ pub struct RuleInput {
     comparison: Option<Comparison>,
     fenced_snapshots: Vec<Snapshot>,
     operation: Option<OperationSummary>,
+    #[serde(default)]
+    losses: Losses,
     tasks: Vec<HostTask>,
     thresholds: Thresholds,
     now: Timestamp,
@@ -59,6 +62,7 @@ impl RuleInput {
                 .cloned()
                 .collect(),
             operation: observed.at_work.operation.cloned(),
+            losses: observed.losses.clone(),
             tasks: observed.tasks.iter().filter(|task| task.cluster == *id).cloned().collect(),
             thresholds: *observed.thresholds,
             now: observed.now,
@@ -110,6 +114,7 @@ impl RuleInput {
                 operation: self.operation.as_ref(),
                 ..AtWork::new(&self.view.id, &self.view.notes, &[], self.now)
             },
+            losses: &self.losses,
             tasks: &self.tasks,
             thresholds: &self.thresholds,
             now: self.now,

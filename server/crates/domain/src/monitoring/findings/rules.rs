@@ -2,11 +2,12 @@
 
 use super::{
     Comparison, Finding, FindingCode as Code, Inspection, Investigation, Severity, Thresholds, availability, causes,
-    explanations, fixes, integrity, readiness, requests, resources, restoring, selection,
+    explanations, fixes, integrity, losses, readiness, requests, resources, restoring, selection,
 };
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
 use crate::clusters::at_work::AtWork;
+use crate::clusters::expected::Losses;
 use crate::clusters::verdict::Assessment;
 use crate::clusters::{CORRUPT, ClusterView, MemberView, NOSPACE, alarms};
 use crate::hosts::task::{FinishRemovalParams, HostTask};
@@ -37,6 +38,7 @@ pub struct ClusterObservation<'a> {
     /// The protected snapshots of fenced members, of all clusters.
     pub fenced_snapshots: &'a [Snapshot],
     pub at_work: AtWork<'a>,
+    pub losses: &'a Losses,
     /// The pending host tasks of all clusters.
     pub tasks: &'a [HostTask],
     pub thresholds: &'a Thresholds,
@@ -120,6 +122,7 @@ fn apply_rules(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(operation.and_then(|operation| paused_operation_finding(operation, now)));
     findings.extend(overdue_maintenance(observed));
     findings.extend(integrity::findings(observed));
+    findings.extend(losses::findings(observed));
     findings.extend(requests::findings(observed));
     findings.extend(resources::findings(observed));
     findings.extend(readiness::findings(observed));

@@ -70,6 +70,7 @@ impl<'a> Situation<'a> {
         let policy = code.policy();
         let is_expected = match policy.input {
             Input::Availability => self.is_outage_planned,
+            _ if policy.is_loss && self.observed.at_work.is_restoring => true,
             _ => policy.is_planned && self.has_operation && !(code == Code::MemberDown && self.has_overdue_voter()),
         };
         is_expected || policy.hidden_by.iter().any(|other| self.present.contains(other))

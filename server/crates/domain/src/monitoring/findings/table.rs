@@ -2,7 +2,7 @@
 //! severity and fix for the manual's table. Among equally severe findings, earlier rows are listed first.
 
 use super::policy::Input::{Backups, Comparison, Console, Diagnosis, Inspection, Metrics};
-use super::policy::{ACTIVITY, OUTAGE, POLLS, Policy, from};
+use super::policy::{ACTIVITY, LOSS, OUTAGE, POLLS, Policy, from};
 use FindingCode as C;
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +57,13 @@ findings! {
     Unreachable = "unreachable", "Cluster unreachable", "monitoring#health",
         OUTAGE.part_of(C::NoQuorum).delays(10, 3),
         ["The console cannot reach a quorum", "Critical", "As for `no_quorum`"];
+    DataLost = "data_lost", "Data lost", "losses#lost-data",
+        LOSS.hazard().escalates().delays(0, 10),
+        ["The cluster has started over without its data, or with older data", "Critical", "`restore_in_place`"];
+    KeysDeleted = "keys_deleted", "Most keys deleted", "losses#deleted-keys",
+        LOSS.hazard().part_of(C::DataLost).delays(0, 10),
+        ["Four fifths of at least 100 keys without a lease were deleted within ten minutes",
+         "Critical", "`undo_changes` or `restore_in_place`"];
     Corrupt = "corrupt", "CORRUPT alarm", "maintenance#repair-corruption",
         POLLS.delays(3, 3),
         ["etcd has raised the `CORRUPT` alarm", "Critical", "`repair_corruption`"];
@@ -98,6 +105,17 @@ findings! {
         POLLS.planned().hidden_by(&[C::Unreachable]).delays(15, 30),
         ["A member works according to its peers, but the console cannot reach it",
          "Warning", "Check the console's route"];
+    // The record has already waited for the loss to last.
+    ToleranceLost = "tolerance_lost", "Fault tolerance lost", "losses#missing-members",
+        LOSS.planned().hidden_by(&[C::NoQuorum, C::Unreachable]).delays(3, 10),
+        ["Members have been missing from the member list for five minutes, or since a recovery",
+         "Warning; advice if the cluster still tolerates a failure", "`add_member`"];
+    VolumeLost = "volume_lost", "Data disk not mounted", "losses#missing-disk",
+        LOSS.delays(3, 10),
+        ["A member works without the volume that held its data", "Warning", "[Mount the disk](losses.md#missing-disk)"];
+    PatroniLeaderLost = "patroni_leader_lost", "Patroni has no leader", "losses#patroni-without-a-leader",
+        LOSS.hidden_by(&[C::NoQuorum, C::Unreachable]).delays(15, 10),
+        ["A known Patroni cluster has had no leader key for a minute, and is not paused", "Warning", "Check Patroni"];
     // Several samples have already confirmed the findings about activity.
     MemberFlapping = "member_flapping", "Member keeps crashing", "activity#findings",
         ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberDown).delays(0, 60),

@@ -101,6 +101,7 @@ impl SimulatedCluster {
             investigation: &Investigation::default(),
             comparison: self.comparison.as_ref(),
             fenced_snapshots: &[],
+            losses: &Default::default(),
             view: &self.view,
             recent: &self.recent,
             backups: Some(&self.backups),

@@ -47,6 +47,7 @@ impl Stored {
             investigation: &self.investigation,
             comparison: self.comparison.as_ref(),
             fenced_snapshots: &[],
+            losses: &Default::default(),
             at_work: Default::default(),
             tasks: &[],
             thresholds: &Default::default(),

@@ -73,11 +73,12 @@ fn exclude_locked_members(outage: &mut Finding, owner: &str, observed: &ClusterO
 
 pub(super) fn withhold_destructive_fix(finding: &mut Finding, observed: &ClusterObservation<'_>) {
     let fix = finding.fix.as_deref().and_then(Kind::parse);
-    let Some(kind) = fix.filter(|kind| kind.is_destructive_repair()) else { return };
+    let Some(kind) = fix.filter(|kind| kind.is_destructive_repair() || *kind == Kind::RestoreInPlace) else { return };
     let Some(work) = work_in_progress(observed) else { return };
 
     let place = match kind {
         Kind::RescueCluster | Kind::RepairCorruption => "the Maintenance tab",
+        Kind::RestoreInPlace => "the Backups tab",
         _ => "the member's Actions menu",
     };
     finding.withhold_fix(&format!("“{}” is not offered {work}. If it is needed, start it from {place}.", kind.label()));

@@ -16,6 +16,7 @@ use crate::operations::OperationSummary;
 struct Cluster {
     view: ClusterView,
     operation: Option<OperationSummary>,
+    losses: crate::clusters::expected::Losses,
     diagnosis: Option<Diagnosis>,
     comparison: Option<Comparison>,
     thresholds: Thresholds,
@@ -27,6 +28,7 @@ impl Cluster {
         Self {
             view: cluster_with_voters(voters, responding),
             operation: None,
+            losses: Default::default(),
             diagnosis: None,
             comparison: None,
             thresholds: Thresholds::default(),
@@ -67,6 +69,7 @@ impl Cluster {
             investigation: &self.samples.1,
             comparison: self.comparison.as_ref(),
             fenced_snapshots: &[],
+            losses: &self.losses,
             at_work: fixtures::at_work(&self.view, self.operation.as_ref()),
             tasks: &[],
             thresholds: &self.thresholds,

@@ -1,0 +1,169 @@
+//! The backups from before a loss of data, which retention keeps and the finding offers.
+
+use super::continuous::RestoreWindow;
+use super::snapshots::{Snapshot, Vault, VaultLocation};
+use crate::Timestamp;
+use crate::clusters::expected::{DataLoss, DataLossKind};
+use crate::ids::TimelineId;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BackupsBeforeLoss {
+    pub snapshot: Option<Snapshot>,
+    /// What could delete the snapshot, or fail because it is kept.
+    pub threat: Option<String>,
+    /// The timeline of the continuous backup that has the last intact revision.
+    pub timeline: Option<TimelineId>,
+    /// Whether that timeline also has the deletions.
+    pub can_undo: bool,
+}
+
+impl Snapshot {
+    /// Whether the snapshot is known to have the cluster's data. `until` is `None` before the first comparison.
+    pub fn is_before_loss(&self, until: Option<Timestamp>) -> bool {
+        !self.after_loss && until.is_none_or(|until| self.at <= until)
+    }
+}
+
+/// The snapshots that retention keeps whatever their age. `snapshots` are good, and sorted newest first.
+pub fn always_kept(snapshots: &[Snapshot], intact_until: Option<Timestamp>) -> Vec<&Snapshot> {
+    let newest = |is_wanted: &dyn Fn(&Snapshot) -> bool| {
+        let mut wanted = snapshots.iter().filter(|snapshot| is_wanted(snapshot));
+        [wanted.clone().next(), wanted.find(|snapshot| snapshot.is_before_loss(intact_until))]
+    };
+
+    // A file with a valid checksum can still fail to restore.
+    let verified = newest(&|snapshot| snapshot.content.is_some());
+    [newest(&|_| true), verified, newest(&Snapshot::counts_as_backup)].into_iter().flatten().flatten().collect()
+}
+
+/// The snapshot that `latest` means. If the newest one was taken after a loss, the error has it and the last one from
+/// before. `snapshots` are sorted newest first.
+pub fn latest(snapshots: &[Snapshot]) -> Result<Option<&Snapshot>, [&Snapshot; 2]> {
+    let mut candidates = snapshots.iter().filter(|snapshot| snapshot.can_be_latest());
+    let Some(newest) = candidates.next() else { return Ok(None) };
+
+    match candidates.find(|older| newest.after_loss && !older.after_loss) {
+        Some(before) => Err([newest, before]),
+        None => Ok(Some(newest)),
+    }
+}
+
+impl BackupsBeforeLoss {
+    /// `snapshots` are sorted newest first, and `windows` oldest first.
+    pub fn new(loss: &DataLoss, snapshots: &[Snapshot], windows: &[RestoreWindow], vaults: &[Vault]) -> Self {
+        let snapshot = snapshots.iter().find(|row| row.counts_as_backup() && row.is_before_loss(Some(loss.before.at)));
+        let vault = snapshot.and_then(|snapshot| vaults.iter().find(|vault| vault.id == snapshot.vault));
+
+        // A new history reuses the revisions, so the time selects the window.
+        let window = windows.iter().rfind(|window| window.from_time <= loss.before.at);
+        let window = window.filter(|window| window.to_revision.0 >= loss.before.revision);
+        Self {
+            snapshot: snapshot.cloned(),
+            threat: snapshot.zip(vault).and_then(|(snapshot, vault)| threat(snapshot, vault)),
+            timeline: window.map(|window| window.timeline.clone()),
+            can_undo: loss.kind == DataLossKind::Deleted
+                && window.is_some_and(|window| window.to_revision.0 >= loss.after.revision),
+        }
+    }
+}
+
+fn threat(snapshot: &Snapshot, vault: &Vault) -> Option<String> {
+    let name = &vault.name;
+    let is_full = vault.budget.is_some_and(|budget| vault.used.0 + snapshot.bytes.0 > budget.0);
+    let budget = format!("{name} is close to its size limit, so new backups can fail while the snapshot is kept.");
+    let bucket = format!("The bucket of {name} can still expire the snapshot by its own rules, so download a copy.");
+
+    let is_bucket = !matches!(vault.location, VaultLocation::Local { .. });
+    let threats: Vec<String> = [is_full.then_some(budget), is_bucket.then_some(bucket)].into_iter().flatten().collect();
+    (!threats.is_empty()).then(|| threats.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backups::snapshots::{ContentSummary, SnapshotOrigin};
+    use crate::clusters::expected::KeyCount;
+    use crate::json_u64::JsonU64;
+    use crate::{SnapshotId, fixtures};
+
+    /// Unverified snapshots at the times 4 to 1.
+    fn snapshots() -> [Snapshot; 4] {
+        [4, 3, 2, 1].map(|at: u8| Snapshot {
+            id: SnapshotId::from_random([at; 10]),
+            at: Timestamp(at.into()),
+            origin: SnapshotOrigin::Manual,
+            content: None,
+            bytes: JsonU64(10),
+            vault: fixtures::vault().id,
+            ..fixtures::snapshot()
+        })
+    }
+
+    fn kept(snapshots: &[Snapshot], until: Option<i64>) -> Vec<i64> {
+        let times = always_kept(snapshots, until.map(Timestamp)).into_iter().map(|snapshot| snapshot.at.0);
+        times.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+    }
+
+    fn loss(kind: DataLossKind) -> DataLoss {
+        let count = |revision, at| KeyCount { keys: 0, revision, at: Timestamp(at) };
+        DataLoss { kind, before: count(20, 2), after: count(30, 4), witnesses: Vec::new() }
+    }
+
+    #[test]
+    fn retention_keeps_the_last_snapshot_that_is_known_to_be_intact() {
+        let mut all = snapshots();
+        assert_eq!([kept(&all, None), kept(&all, Some(4)), kept(&all, Some(2))], [vec![4], vec![4], vec![2, 4]]);
+
+        all[0].after_loss = true;
+        assert_eq!(kept(&all, Some(9)), [3, 4], "the repair has no snapshot yet");
+
+        all[1].discarded = true;
+        all[3].content = Some(ContentSummary { keys: JsonU64(1), digest: String::new() });
+        assert_eq!(kept(&all, Some(9)), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn latest_is_ambiguous_between_the_two_sides_of_a_loss() {
+        let mut all = snapshots();
+        all[1].after_loss = true;
+        assert_eq!(latest(&all), Ok(Some(&all[0])));
+
+        all[0].after_loss = true;
+        assert_eq!(latest(&all), Err([&all[0], &all[2]]));
+        assert_eq!(latest(&all[..2]), Ok(Some(&all[0])));
+    }
+
+    #[test]
+    fn undo_needs_a_log_that_reaches_from_before_the_deletion_to_its_end() {
+        let offer = |kind, from: i64, to: u64| {
+            let window = RestoreWindow {
+                timeline: TimelineId::from_random([1; 10]),
+                from_revision: JsonU64(1),
+                to_revision: JsonU64(to),
+                from_time: Timestamp(from),
+                to_time: Timestamp(9),
+            };
+            let backups = BackupsBeforeLoss::new(&loss(kind), &snapshots(), &[window], &[]);
+            assert_eq!(backups.snapshot.unwrap().at, Timestamp(2));
+            (backups.timeline.is_some(), backups.can_undo)
+        };
+
+        assert_eq!(offer(DataLossKind::Deleted, 2, 30), (true, true));
+        assert_eq!(offer(DataLossKind::Deleted, 2, 20), (true, false));
+        assert_eq!(offer(DataLossKind::Deleted, 2, 19), (false, false));
+        assert_eq!(offer(DataLossKind::Deleted, 3, 30), (false, false));
+        assert_eq!(offer(DataLossKind::Replaced, 2, 30), (true, false));
+    }
+
+    #[test]
+    fn full_storage_is_named_as_a_threat() {
+        let threat = |budget| {
+            let vault = Vault { budget: Some(JsonU64(budget)), used: JsonU64(40), ..fixtures::vault() };
+            BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), &snapshots(), &[], &[vault]).threat
+        };
+
+        assert_eq!(threat(50), None);
+        assert!(threat(49).unwrap().contains("size limit"));
+    }
+}

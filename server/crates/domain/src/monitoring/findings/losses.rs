@@ -1,0 +1,129 @@
+//! Findings about what a cluster lacks, compared with its record in `clusters::expected`.
+
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
+use crate::Timestamp;
+use crate::backups::before_loss::BackupsBeforeLoss;
+use crate::clusters::baseline::VolumeChange;
+use crate::clusters::expected::{DataLoss, DataLossKind, ExpectedTolerance};
+use crate::monitoring::diagnosis::Data;
+use crate::operations::OperationKind;
+use crate::plural::{format_count, join_with_and, pluralize, pluralize_grouped};
+
+/// Longer than a failover.
+const LEADERLESS_MILLIS: u64 = 60_000;
+
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    let losses = observed.losses;
+    let leaderless = losses.patroni.iter().filter(|(_, since)| observed.now.since(*since) >= LEADERLESS_MILLIS);
+
+    let mut findings = Vec::from_iter(losses.data.as_ref().map(|loss| data_finding(loss, observed)));
+    findings.extend(losses.tolerance.as_ref().map(|tolerance| tolerance_finding(tolerance, observed)));
+    findings.extend(losses.volumes.iter().map(|(member, change)| volume_finding(member, change)));
+    findings.extend(leaderless.map(|(prefix, since)| patroni_finding(prefix, *since)));
+    findings
+}
+
+fn minute(at: Timestamp) -> String {
+    format!("{} UTC", &at.to_utc_text()[..16])
+}
+
+fn data_finding(loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
+    let DataLoss { before, after, .. } = loss;
+    let (had, left, at) = (pluralize_grouped(before.keys, "key"), format_count(after.keys), minute(after.at));
+    let (code, evidence) = match loss.kind {
+        DataLossKind::Deleted => {
+            (Code::KeysDeleted, format!("Most keys were deleted: of {had} without a lease, {left} remained at {at}."))
+        }
+        DataLossKind::Replaced => (
+            Code::DataLost,
+            format!(
+                "The cluster no longer has its data. It had {had} without a lease at revision {}. At {at}, it had \
+                 {left} at revision {}.",
+                format_count(before.revision),
+                format_count(after.revision)
+            ),
+        ),
+    };
+
+    let mut finding = with_backups(Finding::new(code, Severity::Critical, evidence), loss, observed);
+    if has_missing_volume(observed) {
+        finding.withhold_fix("Mount the missing data disk first, because it probably has the data.");
+    }
+    finding
+}
+
+fn with_backups(mut finding: Finding, loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
+    let BackupsBeforeLoss { snapshot, threat, timeline, can_undo } = &observed.losses.backups;
+    if *can_undo {
+        finding.add_sentence("The continuous backup can undo the deletion.");
+    } else if let Some(snapshot) = snapshot {
+        finding.add_sentence(&format!("The last snapshot with the data is from {}, and is kept.", minute(snapshot.at)));
+        if timeline.is_some() && snapshot.revision.is_none_or(|revision| revision.0 < loss.before.revision) {
+            finding.add_sentence("A point-in-time restore on the Backups tab also brings back later writes.");
+        }
+    } else {
+        finding.add_sentence("The console has no snapshot with the data. Upload one, or import the keys.");
+    }
+    threat.iter().for_each(|threat| finding.add_sentence(threat));
+
+    match snapshot {
+        _ if *can_undo => finding.with_fix(fixes::undo(observed.view, loss, timeline.clone())),
+        Some(snapshot) => finding.with_fix(fixes::restore(observed.view, snapshot.id.clone())),
+        None => finding,
+    }
+}
+
+fn has_missing_volume(observed: &ClusterObservation<'_>) -> bool {
+    let inspected = observed.diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
+    let mut data = inspected.filter_map(|member| member.input.as_ref()?.inspection.data.as_ref());
+    let has_lost_all = observed.losses.volumes.len() >= observed.view.members.len();
+
+    has_lost_all || data.any(|data| matches!(data, Data::OtherVolume(change) if change.is_missing))
+}
+
+fn tolerance_finding(tolerance: &ExpectedTolerance, observed: &ClusterObservation<'_>) -> Finding {
+    let (view, missing) = (observed.view, tolerance.missing_voters(observed.view));
+    let (severity, tolerates) = match tolerance.lasting {
+        0 => (Severity::Warning, "no failure".to_owned()),
+        failures => (Severity::Advice, pluralize(failures as u64, "failure")),
+    };
+    let evidence = format!(
+        "The cluster has {} and tolerates {tolerates}, but it should tolerate {}.",
+        pluralize(view.voters().count() as u64, "voter"),
+        tolerance.expected
+    );
+    let mut finding = Finding::new(Code::ToleranceLost, severity, evidence);
+    if !missing.is_empty() {
+        let names: Vec<String> = missing.iter().map(|voter| voter.name.clone()).collect();
+        finding.add_sentence(&format!("Missing: {}.", join_with_and(&names)));
+    }
+
+    // A host that still waits for its cleanup cannot take a member.
+    let is_free = |host: &_| {
+        observed.tasks.iter().all(|task| task.host != *host)
+            && view.members.iter().all(|member| member.host.as_ref() != Some(host))
+    };
+    let needed = tolerance.voters_needed(view);
+    let hosts: Vec<_> = missing.iter().filter_map(|voter| voter.host.clone()).filter(is_free).take(needed).collect();
+    match hosts.len() == needed {
+        true => finding.with_fix(fixes::add_members(view, hosts)),
+        false => finding.with_fix_needing_input(OperationKind::AddMember),
+    }
+}
+
+fn volume_finding(member: &str, change: &VolumeChange) -> Finding {
+    let evidence = format!(
+        "{member} works, but {}. Stop etcd there, move its current data to the disk, mount the disk and start etcd.",
+        change.evidence()
+    );
+    Finding::new(Code::VolumeLost, Severity::Warning, evidence).with_subject(member)
+}
+
+fn patroni_finding(prefix: &str, since: Timestamp) -> Finding {
+    let evidence = format!(
+        "This Patroni cluster has had no leader since {}, so PostgreSQL probably rejects writes. Check Patroni's log, \
+         and that its etcd endpoints are current members.",
+        minute(since)
+    );
+    Finding::new(Code::PatroniLeaderLost, Severity::Warning, evidence).with_subject(prefix)
+}
