@@ -126,6 +126,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(findings::list_findings))
         .routes(routes!(findings::list_cluster_findings))
         .routes(routes!(findings::diagnose_cluster))
+        .routes(routes!(findings::accept_loss))
         .routes(routes!(findings::get_cluster_activity))
         .routes(routes!(findings::get_finding_settings, findings::set_finding_settings))
         .routes(routes!(findings::list_alerts))

@@ -41,6 +41,9 @@ calls! {
     /// Dismisses a cluster's findings that have this code, or shows them again if `dismissed` is false.
     operator fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> ();
 
+    /// Accepts the loss that a finding reports, and returns the remaining findings.
+    admin fn accept_loss(id: ClusterId, code: FindingCode, subject: String) -> Vec<FindingStatus>;
+
     /// Returns the thresholds at which a cluster's findings are raised, and its metrics URL.
     viewer fn cluster_thresholds(id: ClusterId) -> (Thresholds, String);
 

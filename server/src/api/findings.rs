@@ -5,7 +5,9 @@ use crate::api::problem::ApiProblem;
 use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
 use quorate_core::permit::act;
+use quorate_domain::clusters::expected::AcceptLoss;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus};
@@ -52,6 +54,23 @@ pub async fn diagnose_cluster(
 ) -> Result<Json<Diagnosis>, ApiProblem> {
     let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.monitoring.diagnose(&permit).await?))
+}
+
+/// Accept a loss
+///
+/// Declares the cluster's present state intended, and so resolves the matching findings. After a loss of data, retention
+/// can then delete the backups from before it. Returns 409 if the cluster has no matching finding.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/accept-loss", tag = "monitoring", params(("id" = ClusterId, Path)),
+    request_body = AcceptLoss, responses((status = 204)))]
+pub async fn accept_loss(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Body(request): Body<AcceptLoss>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.monitoring.accept_loss(&permit, &request).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Get a cluster's activity

@@ -7,6 +7,7 @@ mod failure;
 mod host;
 mod inventory;
 mod logs;
+mod loss;
 mod names;
 mod operation;
 mod print;
@@ -20,7 +21,7 @@ use clap::{Args, Subcommand};
 use client::Client;
 use failure::{Failure, Status};
 use print::Format;
-use quorate_domain::monitoring::findings::FindingStatus;
+use quorate_domain::monitoring::findings::{Finding, FindingStatus};
 use quorate_domain::operations::OperationKind;
 use rollout::{RolloutArgs, Selector};
 use serde_json::{Value, json};
@@ -79,6 +80,8 @@ enum CtlCommand {
         #[command(flatten)]
         change: ChangeArgs,
     },
+    /// Accept a loss as intended
+    Accept(loss::AcceptArgs),
     /// Add, remove or replace a member
     #[command(subcommand)]
     Member(MemberCommand),
@@ -203,6 +206,7 @@ impl CtlCommand {
             Self::Status { cluster } => return report::status(client, format, &cluster).await,
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
             Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
+            Self::Accept(accept) => return accept.run(client, format).await,
             Self::Logs(logs) => return logs.run(client, format).await,
             Self::SupportBundle { cluster, file } => return logs::support_bundle(client, format, &cluster, file).await,
             Self::Snapshot(command) => return command.run(client, format).await,
@@ -275,6 +279,26 @@ fn parse_kind(name: &str) -> Result<OperationKind, String> {
     })
 }
 
+/// Returns at least one finding.
+async fn matching_findings(
+    client: &Client,
+    cluster: &str,
+    code: &str,
+    subject: Option<&str>,
+) -> Result<Vec<Finding>, Failure> {
+    let id = names::cluster(client, cluster).await?.id;
+    let statuses: Vec<FindingStatus> = client.get(&format!("/clusters/{id}/findings")).await?;
+    let mut findings: Vec<_> = statuses.into_iter().map(|status| status.finding).collect();
+    findings.retain(|finding| finding.code.name() == code && subject.is_none_or(|name| finding.subject == name));
+
+    if findings.is_empty() {
+        let message =
+            format!("Cluster {cluster} has no matching finding {code}. Run `quorate ctl findings {cluster}`.");
+        return Err(Failure::error(message));
+    }
+    Ok(findings)
+}
+
 /// Returns the operation kind that fixes a finding, and the parameters of the operation. The parameters are `None` if
 /// the user must choose them.
 async fn find_fix(
@@ -283,15 +307,8 @@ async fn find_fix(
     code: &str,
     subject: Option<&str>,
 ) -> Result<(OperationKind, Option<Value>), Failure> {
-    let id = names::cluster(client, cluster).await?.id;
-    let statuses: Vec<FindingStatus> = client.get(&format!("/clusters/{id}/findings")).await?;
-    let mut findings: Vec<_> = statuses.into_iter().map(|status| status.finding).collect();
-    findings.retain(|finding| finding.code.name() == code && subject.is_none_or(|name| finding.subject == name));
-    let Some(first) = findings.first() else {
-        return Err(Failure::error(format!(
-            "Cluster {cluster} has no matching finding {code}. Run `quorate ctl findings {cluster}`."
-        )));
-    };
+    let findings = matching_findings(client, cluster, code, subject).await?;
+    let first = &findings[0];
     if findings.iter().any(|other| other.fix != first.fix || other.fix_params != first.fix_params) {
         let subjects: Vec<&str> = findings.iter().map(|finding| finding.subject.as_str()).collect();
         let message = format!("Several findings have the code {code}. Choose a --subject: {}", subjects.join(", "));

@@ -4,6 +4,7 @@ use super::RequestContext;
 use async_trait::async_trait;
 use quorate_app::rpc::findings::{ALERTS_PER_PAGE, AlertsPage, Calls};
 use quorate_core::act;
+use quorate_domain::clusters::expected::AcceptLoss;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
@@ -57,6 +58,17 @@ impl Calls for RequestContext {
         });
         changed.await?;
         Ok(())
+    }
+
+    async fn accept_loss(
+        &self,
+        id: ClusterId,
+        code: FindingCode,
+        subject: String,
+    ) -> Result<Vec<FindingStatus>, Problem> {
+        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(id.clone())).await?;
+        self.console.monitoring.accept_loss(&permit, &AcceptLoss { code, subject: Some(subject) }).await?;
+        self.cluster_findings(id).await
     }
 
     async fn cluster_thresholds(&self, id: ClusterId) -> Result<(Thresholds, String), Problem> {

@@ -85,8 +85,13 @@ impl Client {
     }
 
     pub(super) async fn post<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Failure> {
+        decode(self.post_json(path, body).await?).await
+    }
+
+    /// Returns a successful response whose body has not been read.
+    pub(super) async fn post_json(&self, path: &str, body: &Value) -> Result<Response, Failure> {
         let request = self.http.post(format!("{}{path}", self.api_base_url)).header(CONTENT_TYPE, "application/json");
-        decode(self.check(request.body(body.to_string()).send().await).await?).await
+        self.check(request.body(body.to_string()).send().await).await
     }
 
     /// Posts a request that is safe to repeat, until the console stops asking for a repetition or `limit` has passed.

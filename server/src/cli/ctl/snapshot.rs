@@ -7,6 +7,7 @@ use super::names;
 use super::print::{self, Format, table};
 use clap::Subcommand;
 use quorate_domain::SnapshotId;
+use quorate_domain::backups::before_loss::latest;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::plural::format_bytes;
@@ -86,8 +87,15 @@ pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &
         if let Some((newer, reason)) = completed.zip(completed.and_then(Snapshot::not_restorable_reason)) {
             print::stderr(&format!("Warning: the newer snapshot {} is unavailable: {reason}", newer.name));
         }
-        let newest = snapshots.into_iter().find(Snapshot::can_be_latest);
-        return newest.map(|snapshot| snapshot.id).ok_or_else(|| {
+        let newest = latest(&snapshots).map_err(|[after, before]| {
+            Failure::error(format!(
+                "`latest` is ambiguous, because cluster {} lost its data. {} is the last snapshot from before the loss, \
+                 and {} is the newest.",
+                view.name, before.name, after.name
+            ))
+            .with_hint("Name the snapshot.")
+        })?;
+        return newest.map(|snapshot| snapshot.id.clone()).ok_or_else(|| {
             Failure::error(format!("Cluster {} has no usable snapshot that was taken from a member.", view.name))
                 .with_hint("To restore an uploaded, built or discarded snapshot, use its name.")
         });

@@ -256,7 +256,7 @@ fn puts_cluster_at_risk(finding: &&Finding) -> bool {
 fn worst_loss(findings: &[Finding]) -> Option<LossSummary> {
     let losses = findings.iter().filter(|finding| finding.code.policy().is_loss && finding.severity > Severity::Advice);
     let worst = losses.min_by_key(|finding| (Reverse(finding.severity), finding.code))?;
-    Some(LossSummary { severity: worst.severity, title: worst.title() })
+    Some(LossSummary { severity: worst.severity, title: worst.code.title().to_owned() })
 }
 
 fn status(

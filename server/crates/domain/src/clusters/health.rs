@@ -100,6 +100,15 @@ impl ClusterView {
         Health { level: reason.level().max(HealthLevel::AtRisk), reason, text }
     }
 
+    /// The health text for people. A cluster with a loss can be healthy by its level, but must not read as healthy.
+    pub fn status_text(&self) -> String {
+        let Health { reason, text, .. } = self.health();
+        match (&self.loss, text.split_once(": ")) {
+            (Some(loss), Some((_, voters))) if reason == HealthReason::Healthy => format!("{}: {voters}", loss.title),
+            _ => text,
+        }
+    }
+
     /// The condition that determines the health.
     pub fn health_reason(&self) -> HealthReason {
         let down = |m: &MemberView| m.reachability != Reachability::Answering && !m.is_working_unreachable();
