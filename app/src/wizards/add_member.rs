@@ -16,7 +16,6 @@ use quorate_domain::clusters::quorum::{Tolerance, quorum};
 use quorate_domain::clusters::{ClusterView, MemberRole};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::install::InstallMember;
 use quorate_domain::operations::membership::AddMemberParams;
 use quorate_domain::operations::plan::PlanView;
 
@@ -38,16 +37,13 @@ struct AddMemberForm {
     task: RequestTask,
 }
 
-/// Renders the wizard. If the URL names a host (`host_id` is not empty), selects that host and requests the plan
+/// Renders the wizard. If the URL names hosts, separated by commas, selects them and requests the plan
 /// immediately. The form then appears only if planning fails or the user goes back.
-fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView {
+fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_ids: &str) -> AnyView {
     let (plan, task) = (RwSignal::new(None), RequestTask::new());
     let reusable_hosts = reusable_hosts(view, &hosts);
-    let selected = hosts.iter().find(|host| host.id.as_str() == host_id).map(|host| InstallMember {
-        host: host.id.clone(),
-        name: String::new(),
-        address: String::new(),
-    });
+    let named = hosts.iter().filter(|host| host_ids.split(',').any(|id| id == host.id.as_str()));
+    let selected = AddMemberParams::new(view.id.clone(), named.map(|host| host.id.clone())).members;
     let form = AddMemberForm {
         params: StoredValue::new(AddMemberParams::new(view.id.clone(), [])),
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
@@ -58,9 +54,9 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView
         restart: RwSignal::new(false),
         task,
     };
-    let skip_form = RwSignal::new(selected.is_some());
-    if let Some(member) = selected {
-        form.picker.members.set(vec![member]);
+    let skip_form = RwSignal::new(!selected.is_empty());
+    if !selected.is_empty() {
+        form.picker.members.set(selected);
         Effect::new(move |_| {
             request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan);
         });

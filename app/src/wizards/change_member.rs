@@ -23,6 +23,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     let (kind, label) = match kind.map(|kind| (kind, kinds::entry_point(kind).0)) {
         Some((kind, EntryPoint::Review(label))) => (kind, label),
         Some((kind @ OperationKind::ReplaceMember, _)) if params.is_some() => (kind, "Replace"),
+        Some((kind @ OperationKind::RestoreInPlace, _)) if params.is_some() => (kind, "Restore"),
         _ => return crate::components::display::problem_page(&not_found_error("page").0),
     };
     let task = RequestTask::new();

@@ -9,6 +9,7 @@ use crate::data::{BoxedView, memo};
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::SnapshotId;
+use quorate_domain::backups::before_loss::latest;
 use quorate_domain::backups::snapshots::{RevisionBump, Snapshot};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::problem::FieldError;
@@ -108,10 +109,14 @@ pub(super) struct SnapshotPicker {
 }
 
 impl SnapshotPicker {
-    /// Selects the requested snapshot, or else the newest one that was taken from a member.
+    /// Selects the requested snapshot, or else the latest. If that is ambiguous, the user must choose.
     pub(super) fn new(snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> Self {
-        let snapshots = offered_snapshots(snapshots, requested.as_ref());
-        let initial = requested.or_else(|| snapshots.iter().find(|snapshot| snapshot.can_be_latest()).cloned());
+        let (initial, before_loss) = match latest(&snapshots) {
+            Ok(latest) => (latest.cloned(), None),
+            Err([_, before]) => (None, Some(before.clone())),
+        };
+        let snapshots = offered_snapshots(snapshots, requested.as_ref().or(before_loss.as_ref()));
+        let initial = requested.or(initial);
         let selected = initial.map(|snapshot| snapshot.id.to_string()).unwrap_or_default();
         Self { snapshots: StoredValue::new(snapshots), selected: RwSignal::new(selected) }
     }
@@ -175,6 +180,7 @@ fn snapshot_summary(snapshot: &Snapshot) -> String {
     parts.push(format::bytes(snapshot.bytes.0));
     parts.extend(snapshot.version_label().map(|version| format!("etcd {version}")));
     parts.extend(snapshot.discarded.then(|| "data that a restore discarded".to_owned()));
+    parts.extend(snapshot.after_loss.then(|| "taken after the loss of data".to_owned()));
     if snapshot.etcd_checksum_valid.is_none() {
         parts.push("no etcd checksum".to_owned());
     }

@@ -66,6 +66,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup | C::SplitBrain => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }
+        C::DataLost | C::KeysDeleted => (routes::cluster_backups(cluster?), "View backups"),
         C::ContinuousBackupLag
         | C::ContinuousBackupGap
         | C::ContinuousBackupInvalid
@@ -99,6 +100,12 @@ pub(crate) fn fix_link(status: &FindingStatus) -> Option<(String, String)> {
         (OperationKind::FinishRemoval, _) => routes::cluster(cluster),
         // A recovery asks which hosts are off, and an upgrade offers other versions and sources.
         (OperationKind::RescueCluster | OperationKind::UpgradeCluster, _) => kinds::path(cluster, kind, None),
+        // If a former host is no longer suitable, the form offers others.
+        (OperationKind::AddMember, Some(params)) => {
+            let members = params["members"].as_array().into_iter().flatten();
+            let hosts: Vec<&str> = members.filter_map(|member| member["host"].as_str()).collect();
+            format!("{}?host={}", routes::add_member(cluster), hosts.join(","))
+        }
         (_, Some(params)) => kinds::review_path(cluster, kind, params),
         (OperationKind::RepairCorruption, None) => format!("{}#consistency", routes::cluster_maintenance(cluster)),
         (_, None) if finding.subject.is_empty() => kinds::path(cluster, kind, None),
@@ -117,6 +124,7 @@ pub(crate) fn fix_link(status: &FindingStatus) -> Option<(String, String)> {
         OperationKind::RepairDrift if finding.cause.is_some() => "Repair",
         OperationKind::RepairCorruption if finding.fix_params.is_none() => "Choose the source",
         OperationKind::FinishRemoval => "Fence the host",
+        OperationKind::RestoreInPlace => "Restore the snapshot",
         kind => kind.label(),
     };
     Some((href, format!("{label}…")))

@@ -5,6 +5,7 @@ use crate::{format, routes, sorting};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::fleet::MaintenancePhase;
 use quorate_domain::clusters::{ClusterView, HealthLevel, HealthReason};
+use quorate_domain::monitoring::findings::Severity;
 
 pub(crate) const COLUMNS: [Column; 9] = [
     Column::text("Name"),
@@ -28,21 +29,24 @@ pub(crate) fn closed_cell() -> Cell {
 /// The tone of a cluster's health badge. An unfenced host (one that a quorum recovery excluded, but on which etcd can
 /// still start) is as severe as lost quorum, because clients may read stale data from that host.
 fn health_tone(view: &ClusterView) -> Tone {
-    let reason = view.health_reason();
-    if view.unfenced.is_empty() && reason != HealthReason::Unreachable { reason.level().into() } else { Tone::Bad }
+    let (reason, loss) = (view.health_reason(), view.loss.as_ref().map(|loss| loss.severity));
+    match loss {
+        _ if !view.unfenced.is_empty() || reason == HealthReason::Unreachable => Tone::Bad,
+        Some(Severity::Critical) => Tone::Bad,
+        _ => view.attention_level().into(),
+    }
 }
 
 /// The health badge. Stale views and silenced alarms are labelled as such and use a neutral tone.
 pub(crate) fn health_cell(view: &ClusterView, stale_since: Option<Timestamp>, now: Timestamp) -> Cell {
-    let health = view.health();
+    let text = view.status_text();
     if let Some(since) = stale_since {
-        let text = format!("Stale since {}: {}", format::time(since), health.text);
-        return Cell::Badge { tone: Tone::Quiet, text };
+        return Cell::Badge { tone: Tone::Quiet, text: format!("Stale since {}: {text}", format::time(since)) };
     }
-    if health.level > HealthLevel::Unknown && view.is_health_silenced(now) {
-        return Cell::badge(Tone::Quiet, format!("Silenced: {}", health.text));
+    if view.attention_level() > HealthLevel::Unknown && view.is_health_silenced(now) {
+        return Cell::badge(Tone::Quiet, format!("Silenced: {text}"));
     }
-    Cell::Badge { tone: health_tone(view), text: health.text }
+    Cell::Badge { tone: health_tone(view), text }
 }
 
 /// The members' etcd versions, newest first. There are several during an upgrade.

@@ -60,6 +60,7 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
             Cell::badge(Tone::Risk, format!("Needs etcd {}", snapshot.version_label().unwrap_or_default()))
         }
         SnapshotState::Good if snapshot.discarded => Cell::badge(Tone::Quiet, "Discarded data"),
+        SnapshotState::Good if snapshot.after_loss => Cell::badge(Tone::Risk, "After data loss"),
         SnapshotState::Good if !snapshot.problem.is_empty() => {
             Cell::badge(Tone::Risk, format!("Good: {}", snapshot.problem))
         }

@@ -7,7 +7,7 @@ use crate::components::clusters::findings::{
     banner_row, details_link, fix_link, reload_on_findings_change, status_label, title,
 };
 use crate::components::display::panel_head;
-use crate::components::forms::{Button, ButtonVariant, link_button};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::layout::Toasts;
 use crate::components::manual::manual_link;
 use crate::components::{RequestTask, keyed};
@@ -16,9 +16,9 @@ use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::hosts::task::HostTask;
-use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, Input, Severity};
+use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Input, Severity};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::{Action, ClusterId};
+use quorate_domain::{Action, ClusterId, manual};
 
 /// The findings of the page's cluster, and the context that their buttons need.
 #[derive(Clone, Copy)]
@@ -137,13 +137,16 @@ impl Findings {
             if let Some((href, label)) = details_link(&owned).filter(|(href, _)| may_view && *href != path.get()) {
                 buttons.push(link_button(if buttons.is_empty() { variant } else { ButtonVariant::Bare }, href, label));
             }
-            if buttons.is_empty() {
+            if owned.finding.code == FindingCode::VolumeLost {
+                buttons.extend(self.inspect_button(owned.finding.code, ButtonVariant::Plain));
+            } else if buttons.is_empty() {
                 buttons.extend(self.inspect_button(owned.finding.code, variant));
             }
             buttons
         };
         let mut buttons = vec![view! { {move || steps()} }.into_any()];
         buttons.extend(self.dismiss_button(status));
+        buttons.extend(self.accept_loss_button(finding));
         buttons.push(manual_link(finding.code.manual_section()));
         banner_row(memo(move || tone), heading, format!("{} {hint}", finding.evidence), buttons)
     }
@@ -156,6 +159,10 @@ impl Findings {
         }
         if finding.code == FindingCode::ConsoleBehind {
             return self.may(Action::ManageSnapshots).then(|| self.accept_button(variant));
+        }
+        if finding.code == FindingCode::VolumeLost {
+            let href = manual::path(finding.code.manual_section());
+            return Some(view! { <a class=variant.class() href=href target="_blank">"Mount the disk…"</a> }.boxed());
         }
         let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kind.permission()))?;
         if let Some(reason) = self.capabilities.refusal(kind) {
@@ -187,8 +194,8 @@ impl Findings {
 
     /// After a repair by hand, a new inspection finds the next step.
     fn inspect_button(self, code: FindingCode, variant: ButtonVariant) -> Option<AnyView> {
-        let is_diagnosed =
-            code == FindingCode::MemberDown || matches!(code.policy().input, Input::Availability | Input::Diagnosis);
+        let is_diagnosed = matches!(code, FindingCode::MemberDown | FindingCode::VolumeLost)
+            || matches!(code.policy().input, Input::Availability | Input::Diagnosis);
         (is_diagnosed && self.may(Action::CheckHosts)).then(|| {
             view! { <Button label="Inspect hosts" variant=variant busy=self.task.busy on_press=self.inspect_hosts()/> }.into_any()
         })
@@ -213,6 +220,34 @@ impl Findings {
             Ok(())
         });
         view! { <Button label="Accept changes" variant=variant busy=self.task.busy on_press=on_press/> }.into_any()
+    }
+
+    fn accept_loss_button(self, finding: &Finding) -> Option<AnyView> {
+        let (code, subject, open) = (finding.code, StoredValue::new(finding.subject.clone()), RwSignal::new(false));
+        if !code.policy().is_loss || !self.may(Action::ManageSnapshots) {
+            return None;
+        }
+
+        let task = RequestTask::new();
+        let on_confirm = task.callback(move || async move {
+            let remaining = rpc::findings::accept_loss(self.id.get_value(), code, subject.get_value()).await?;
+            let _ = (open.try_set(false), self.list.try_set(remaining));
+            Ok(())
+        });
+        let effect = match code.policy().is_hazard {
+            true => {
+                "The present data becomes the expected data. Retention can then delete the backups from before the loss."
+            }
+            false => "The present state becomes the expected one, and the finding ends.",
+        };
+        let on_press = Callback::new(move |()| open.set(true));
+        let button = view! {
+            <Button label="This is intended" variant=ButtonVariant::Bare on_press=on_press/>
+            <ConfirmDialog open=open title="Accept the loss?" confirm_label="Accept the loss" task=task on_confirm=on_confirm>
+                <p>{effect}</p>
+            </ConfirmDialog>
+        };
+        Some(button.boxed())
     }
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {

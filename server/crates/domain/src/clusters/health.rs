@@ -100,6 +100,12 @@ impl ClusterView {
         Health { level: reason.level().max(HealthLevel::AtRisk), reason, text }
     }
 
+    /// The level by which pages color and sort the cluster.
+    pub fn attention_level(&self) -> HealthLevel {
+        let has_risk = self.loss.is_some() || !self.unfenced.is_empty();
+        self.health_reason().level().max(if has_risk { HealthLevel::AtRisk } else { HealthLevel::Healthy })
+    }
+
     /// The health text for people. A cluster with a loss can be healthy by its level, but must not read as healthy.
     pub fn status_text(&self) -> String {
         let Health { reason, text, .. } = self.health();
