@@ -35,7 +35,7 @@ use leptos::prelude::*;
 use leptos_meta::{MetaTags, Title, provide_meta_context};
 use leptos_router::components::{FlatRoutes, Route, Router};
 use leptos_router::{SsrMode, path};
-use pages::auth::login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup};
+use pages::auth::login::{Login, Reauthentication, SecondFactorCode};
 use pages::fleet::Fleet;
 use pages::{NotFound, cluster};
 use parts::{AdminPage, KeyPage, Page, WizardOrOperationPage};
@@ -132,10 +132,10 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/settings/ssh-key/rotate") view=Page::Changes(WizardOrOperationPage::RotateSshKey) ssr=SsrMode::Async/>
                     <Route path=path!("/login") view=Page::Main(Login) ssr=SsrMode::Async/>
                     <Route path=path!("/login/code") view=Page::Main(SecondFactorCode) ssr=SsrMode::Async/>
-                    <Route path=path!("/login/enrol") view=Page::Main(SecondFactorEnrolment) ssr=SsrMode::Async/>
+                    <Route path=path!("/login/enrol") view=Page::Admin(AdminPage::SecondFactorEnrolment) ssr=SsrMode::Async/>
                     <Route path=path!("/login/again") view=Page::Main(Reauthentication) ssr=SsrMode::Async/>
-                    <Route path=path!("/setup") view=Page::Main(Setup) ssr=SsrMode::Async/>
-                    <Route path=path!("/invite") view=Page::Main(Invite) ssr=SsrMode::Async/>
+                    <Route path=path!("/setup") view=Page::Admin(AdminPage::Setup) ssr=SsrMode::Async/>
+                    <Route path=path!("/invite") view=Page::Admin(AdminPage::Invite) ssr=SsrMode::Async/>
                 </FlatRoutes>
             </AppShell>
         </Router>

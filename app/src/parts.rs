@@ -1,4 +1,4 @@
-//! Code splitting. The main module has the layout, login pages, cluster list and cluster overview. Every other page
+//! Code splitting. The main module has the layout, login, cluster list and cluster overview. Every other page
 //! belongs to one of a few parts, which is loaded on demand.
 //!
 //! A part's pages must be referenced only in that part's function, or the splitter (`app/bundle`) puts them into the
@@ -7,6 +7,7 @@
 
 use crate::pages::alerts::Alerts;
 use crate::pages::audit::Audit;
+use crate::pages::auth::login::{Invite, SecondFactorEnrolment, Setup};
 use crate::pages::auth::settings::Account;
 use crate::pages::auth::sign_on::SignOn;
 use crate::pages::auth::tokens::Tokens;
@@ -91,7 +92,7 @@ pub(crate) enum WizardOrOperationPage {
     Approval,
 }
 
-/// Pages for hosts, snapshots, logs, the audit log and console settings.
+/// Pages for hosts, snapshots, logs, the audit log and console settings, and those that a user sees only once.
 #[derive(Clone, Copy)]
 pub(crate) enum AdminPage {
     ClusterConfig,
@@ -116,6 +117,9 @@ pub(crate) enum AdminPage {
     SshKeys,
     SignOn,
     Notifications,
+    Setup,
+    Invite,
+    SecondFactorEnrolment,
 }
 
 #[wasm_split(keys, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_keys))]
@@ -183,6 +187,9 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::SshKeys => SshKeys(),
         AdminPage::SignOn => SignOn(),
         AdminPage::Notifications => NotificationChannels(),
+        AdminPage::Setup => Setup(),
+        AdminPage::Invite => Invite(),
+        AdminPage::SecondFactorEnrolment => SecondFactorEnrolment(),
     })
 }
 
