@@ -1,7 +1,8 @@
 // The steps of a life. Each changes the cluster and the model in the same way.
 
 import assert from "node:assert/strict";
-import { newPassword } from "../lib/console.mjs";
+import { newPassword, until } from "../lib/console.mjs";
+import { restartWithoutData } from "../lib/data_loss.mjs";
 import { onHost } from "../lib/lab.mjs";
 import { CONSOLE_USER } from "./client.mjs";
 import { VERSIONS } from "./model.mjs";
@@ -27,6 +28,7 @@ export const STEPS = {
   moment: { times: 2, possible: (model) => model.moments.length > 0, run: restoreMoment },
   latest: { times: 1, run: restoreLatestTwice },
   recover: { times: 1, possible: (model) => restorable(model).length > 0, run: recover },
+  wipe: { times: 1, run: loseData },
   // Many steps rule a revert out, so most would be refused without the weight.
   revert: { times: 2, possible: (model) => model.wasRestored, weight: (model) => (model.revertRefusals().length > 0 ? 1 : 5), run: revert },
 };
@@ -167,6 +169,20 @@ async function recover({ cluster, model, pick }) {
   ]);
   await cluster.operate("rescue_cluster", { way });
   model.restore(source, survivors);
+}
+
+/** All members start over behind the console's back, and the finding's fix brings the data back. */
+async function loseData(life) {
+  const { cluster, model } = life;
+  await takeSnapshot(life);
+  const source = model.snapshots.at(-1);
+  restartWithoutData(model.members, cluster.configFile);
+  model.data = { keys: {}, authentication: false, passwords: {} };
+
+  const isOffered = ({ finding }) => finding.code === "data_lost" && finding.fix;
+  const { finding } = await until("the finding data_lost", 120, async () => (await cluster.call("GET", "/findings")).find(isOffered));
+  assert.equal(finding.fix_params.snapshot, source.id);
+  await restore(life, source);
 }
 
 async function revert(life) {

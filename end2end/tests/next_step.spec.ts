@@ -1,6 +1,7 @@
-// Three incidents are solved from the cluster list with primary buttons alone, on a desktop and on a phone.
+// Incidents are solved from the cluster list with primary buttons alone, on a desktop and on a phone.
 import type { Locator, Page } from "@playwright/test";
 import { until } from "../lib/console.mjs";
+import { restartWithoutData } from "../lib/data_loss.mjs";
 import { labAsync, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { expectNoSidewaysScroll, expectOutcome, live, logIn, open, openTab, shots, takeSnapshot } from "./steps";
@@ -108,6 +109,60 @@ test("a forgotten lock is ended with primary buttons @phone @soak", async ({ pag
   await until("the end of the lock", 60, async () => (await server.api.get(`/operations/${operation}`)).summary.state === "done");
   await expect(banner(page).getByRole("link", { name: "View operation" })).toHaveCount(0);
   await server.api.call("PUT", settings, {});
+});
+
+test("an emptied cluster gets its data back with primary buttons @phone @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
+  expectedTrouble.push(...refusal(422, "/rpc/patroni"));
+  server.standing = undefined;
+  const shell = (command: string): string => onHost(cluster.hosts[0].number, command).trim();
+  shell("for n in $(seq 20); do etcdctl put /app/$n $n; done");
+  await takeSnapshot(server.api, cluster.id);
+  restartWithoutData(cluster.hosts.map((host) => host.number));
+
+  await logIn(page, server.logins.admin);
+  await expect(page.locator(".badge.tone-bad", { hasText: "At risk: 3 of 3 voters. Data lost" })).toBeVisible({ timeout: 120_000 });
+  await shots(page, "list-data-lost");
+  await followFromList(page, "no longer has its data");
+  await banner(page).getByRole("button", { name: "This is intended" }).click();
+  await shots(page, "accept-loss");
+  await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
+  await expectNoSidewaysScroll(page);
+  await shots(page, "banner-data-lost");
+
+  await press(page, "Restore the snapshot…");
+  await page.locator(".review-run").getByRole("textbox").fill(cluster.name);
+  await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
+  await press(page, "Restore");
+  await expect(page.getByRole("button", { name: "Open to clients" })).toBeVisible({ timeout: 180_000 });
+  await press(page, "Open to clients");
+  await page.getByRole("dialog").getByRole("button", { name: "Open to clients" }).click();
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
+  await press(page, "View cluster");
+  await expect(page.locator(".cluster-health")).toHaveText(HEALTHY);
+  expect(shell("etcdctl get /app/20 --print-value-only")).toBe("20");
+});
+
+test("members that a script has removed are added with primary buttons @soak", async ({ page, console: server, cluster }) => {
+  test.setTimeout(900_000);
+  server.standing = undefined;
+  const [kept, ...removed] = cluster.hosts;
+  for (const { name } of removed) {
+    const remove = `etcdctl member remove $(etcdctl member list | grep ', ${name},' | cut -d, -f1)`;
+    // etcd refuses while a peer has been connected for less than five seconds.
+    onHost(kept.number, `for try in $(seq 30); do ${remove} && exit; sleep 1; done; exit 1`);
+  }
+
+  await logIn(page, server.logins.admin);
+  await expect(page.locator(".badge.tone-risk", { hasText: "Fault tolerance lost: 1 of 1 voters" })).toBeVisible({ timeout: 400_000 });
+  await followFromList(page, `Missing: ${removed[0].name} and ${removed[1].name}`);
+  await shots(page, "banner-tolerance-lost");
+
+  await press(page, "Add members…");
+  await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
+  await press(page, "Add");
+  await expectOutcome(page.getByText("Done and verified"), 240_000);
+  await press(page, "View cluster");
+  await expect(page.locator(".cluster-health")).toHaveText(HEALTHY);
 });
 
 test("a waiting restore is opened with primary buttons @phone @soak", async ({ page, console: server, cluster, expectedTrouble }) => {

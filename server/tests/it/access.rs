@@ -90,6 +90,7 @@ fn access_table() -> Vec<AccessRule> {
         row("list_cluster_members", "GET /clusters/c-none/members", Viewer),
         row("get_cluster_links", "GET /clusters/c-none/links", Viewer),
         row("check_cluster_consistency", "POST /clusters/c-none/consistency-check", Operator),
+        row("accept_loss", "POST /clusters/c-none/accept-loss", Admin).with_body(json!({"code": "data_lost"})),
         row("diagnose_cluster", "POST /clusters/c-none/diagnosis", Operator),
         row("get_cluster_activity", "GET /clusters/c-none/activity", Viewer),
         row("list_cluster_capabilities", "GET /clusters/c-none/capabilities", Viewer),

@@ -165,3 +165,28 @@ async fn support_bundle_is_saved_and_server_options_are_accepted_but_not_listed(
         assert!(!fixture.ctl.run(0, help).await.0.contains("--data-dir"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn latest_is_refused_after_a_loss_until_that_is_accepted() {
+    let mut fixture = Fixture::new().await;
+    fixture.put_key().await;
+    let before = fixture.ctl.json(0, "snapshot save orders").await;
+
+    let member = fixture.etcd.member_mut(0);
+    member.kill();
+    std::fs::remove_dir_all(member.data_dir()).expect("the data is deleted");
+    member.run();
+    let ctl = &fixture.ctl;
+    until("the loss is reported", || async { ctl.run(0, "clusters").await.0.contains("Data lost") }).await;
+    ctl.run(5, "status orders").await;
+
+    let after = ctl.json(0, "snapshot save orders").await;
+    let names = ["ambiguous", before["name"].expect_str(), after["name"].expect_str()];
+    assert_contains_all(&ctl.run(1, "restore orders latest --yes").await.1, &names);
+
+    assert_contains_all(&ctl.run(2, "accept orders data_lost").await.1, &["no longer has its data", "--yes"]);
+    ctl.run(0, "accept orders data_lost --yes").await;
+    ctl.run(0, "status orders").await;
+    assert_contains_all(&ctl.run(1, "accept orders data_lost --yes").await.1, &["no matching finding"]);
+    assert_eq!(ctl.json(0, "snapshot list orders").await[0]["after_loss"], false);
+}

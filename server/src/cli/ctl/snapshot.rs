@@ -42,6 +42,7 @@ impl SnapshotCommand {
                     "not-restorable"
                 }
                 SnapshotState::Good if snapshot.discarded => "discarded",
+                SnapshotState::Good if snapshot.after_loss => "after loss",
                 SnapshotState::Good => "good",
                 SnapshotState::Failed => "failed",
             };

@@ -175,7 +175,7 @@ impl Monitoring {
         self.live()?.synchronize(id).await;
         let view = self.clusters.latest_view(id)?;
         let (diagnosis, ()) = tokio::try_join!(self.diagnose_cluster(view.clone()), self.inspect(view, false))?;
-        self.evaluate().await?;
+        self.refresh().await?;
         Ok(Arc::unwrap_or_clone(diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
     }
 }

@@ -314,8 +314,7 @@ impl SnapshotStore for ConsoleInventory {
         let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
         let mut snapshots = self.0.store.snapshots(&filter, MAX_SNAPSHOTS_SCANNED).await?;
         // Uploaded snapshots follow the others, because their age is unknown.
-        snapshots
-            .sort_by_key(|snapshot| (snapshot.discarded, !snapshot.can_be_latest(), snapshot.taken_at().is_none()));
+        snapshots.sort_by_key(|row| (row.discarded, !row.can_be_latest(), row.after_loss, row.taken_at().is_none()));
         snapshots.truncate(MAX_SNAPSHOTS_OFFERED);
         Ok(snapshots)
     }

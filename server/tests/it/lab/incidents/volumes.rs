@@ -56,3 +56,35 @@ async fn soak_missing_volume_is_named_and_only_a_new_disk_allows_a_replacement()
     assert_recovers().await;
     assert_survives_a_power_cycle(&cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_member_that_rejoins_without_its_volume_is_reported_until_that_is_accepted() {
+    let cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
+    cluster.run_script(1, MOVE_TO_VOLUME).await;
+    cluster.wait_healthy(3).await;
+    cluster.diagnose().await;
+    let lose_volume =
+        "systemctl stop etcd; umount /var/lib/etcd; cp -a /srv/volume/member /var/lib/etcd; systemctl start etcd";
+    let has_finding = async || {
+        cluster.wait_healthy(3).await;
+        cluster.diagnose().await;
+        cluster.get("/findings").await.items().any(|status| status["finding"]["code"] == "volume_lost")
+    };
+
+    cluster.run_script(1, lose_volume).await;
+    assert!(has_finding().await);
+    assert_eq!(cluster.get("").await["loss"]["severity"], "warning");
+    cluster.run_script(1, "systemctl restart etcd").await;
+    assert!(has_finding().await, "another healthy start accepts nothing");
+
+    let mount = "systemctl stop etcd; rm -r /srv/volume/member; mv /var/lib/etcd/member /srv/volume
+        systemctl restart volume; systemctl start etcd";
+    cluster.run_script(1, mount).await;
+    assert!(!has_finding().await);
+
+    cluster.run_script(1, lose_volume).await;
+    assert!(has_finding().await);
+    let path = format!("/clusters/{}/accept-loss", cluster.id);
+    assert_eq!(cluster.env.app.try_post(&path, json!({"code": "volume_lost"})).await.0, 204);
+    assert!(!has_finding().await);
+}
