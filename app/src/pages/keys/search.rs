@@ -207,8 +207,7 @@ impl SearchState {
         let input = bind_text_input(self.pattern);
         let submit = prevent_default(move || {
             self.start();
-            // The submit button is disabled while busy and receives no key events, so focus the input to keep Esc
-            // working.
+            // Safari gives a clicked button no focus, so focus the input to keep Esc working.
             if let Some(input) = input.get_untracked() {
                 let _ = input.focus();
             }
@@ -262,7 +261,7 @@ impl SearchState {
                     <select node_ref=bind_select(self.match_mode) name="how" aria-label="Match mode" on:change=move |event| self.match_mode.set(event_target_value(&event))>
                         {mode_options}
                     </select>
-                    <Button label="Search" submit=true busy=self.busy/>
+                    <Button label="Search" submit=true/>
                 </div>
                 <p class="field-error" id="keys-search-error" aria-live="polite">{move || pattern_error.get()}</p>
                 <div class="keys-search-more">
