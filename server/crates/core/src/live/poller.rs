@@ -486,6 +486,8 @@ impl Poller {
             .map(|l| PolledMember { config: l.member.config.clone(), probe: l.member.probe.take() })
             .collect();
         if cluster_id_changed(&members, self.list.cluster_id) {
+            // The members have responded, and following them takes more polls.
+            self.unreachable_views = 0;
             self.list = MemberListState { stale: true, ..MemberListState::default() };
         }
         let taken_at = self.clock.now();
