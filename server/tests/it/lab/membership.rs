@@ -200,6 +200,11 @@ async fn soak_member_removal_with_etcdctl_is_detected_by_the_cluster_view_and_pl
     let (status, response) =
         cluster.env.app.try_plan("remove_member", json!({"cluster": cluster.id, "member": id})).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{response}");
+
+    // The host joins again, although it still has the removed member's data.
+    cluster.run("add_member", cluster.add_member_params(2)).await;
+    cluster.wait_healthy(3).await;
+    cluster.exec(2, "test -f /var/lib/etcd/aside-*/member/snap/db").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@
 
 mod copy;
 mod disk_space;
+mod former;
 mod identity;
 mod inspect;
 mod neighbors;
@@ -55,6 +56,8 @@ pub(crate) struct JoinPlan {
     new_members: Vec<NewMember>,
     /// Members that join with their own manifest, container or unit, instead of `new_members`.
     returning: Vec<rejoin::ReturningMember>,
+    /// The members that were removed outside the console, each with the lane that retires it.
+    former: Vec<(String, Lane)>,
     pub checks: Vec<Check>,
     /// Warnings about the source of the binaries.
     pub warnings: Vec<String>,
@@ -98,6 +101,7 @@ impl JoinPlan {
             leaving_ids: request.leaving.iter().map(|member| member.listed.id).collect(),
             new_members: Vec::new(),
             returning: Vec::new(),
+            former: Vec::new(),
             checks: Vec::new(),
             warnings: Vec::new(),
         }
@@ -189,7 +193,8 @@ impl JoinPlan {
             return self.rejoin_steps(context, leave_as_learner);
         }
         let provision = Provision::new(&self.params, &self.hosts, &self.survey, &self.release);
-        let mut steps = provision.preparation_steps();
+        let mut steps = Vec::from_iter(self.retire_former_members_step());
+        steps.extend(provision.preparation_steps());
         let title = "Write the configuration and the systemd unit";
         steps.push(provision.step("write_files", title, |member_host| self.write_files(&provision, member_host)));
         for member_host in &provision.hosts {

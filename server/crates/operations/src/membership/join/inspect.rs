@@ -123,6 +123,7 @@ async fn inspect_layouts(
     for (host, surveyed) in joining.hosts.iter_mut().zip(&mut joining.survey.hosts) {
         assume_member_removed(host, surveyed, request.leaving, &joining.params);
     }
+    joining.inspect_former_members(planner, context).await;
     Box::pin(joining.inspect_neighbors(planner, context)).await;
     let (release, port_checks, shared_certificates) = tokio::join!(
         Box::pin(provision::resolve(&joining.params, &joining.survey)),
@@ -158,7 +159,7 @@ async fn inspect_layouts(
         checks.extend(Box::pin(listener_check(new, surveyed, request.leaving)).await);
     }
     joining.checks.extend(checks);
-    joining.warnings = joining.release.warnings.clone();
+    joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings()].concat();
     for shared in shared_certificates {
         for new in &joining.new_members {
             joining.warnings.extend(shared_certificate_warning(&shared, &new.translation, &new.config));
