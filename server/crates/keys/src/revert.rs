@@ -69,11 +69,17 @@ pub enum RevertAction {
     Same,
     SkipChanged,
     SkipLeased,
+    SkipWritten,
 }
 
 impl RevertAction {
     pub fn is_write(self) -> bool {
         matches!(self, Self::Recreate | Self::Overwrite | Self::Delete)
+    }
+
+    /// With `only_deleted`, the keys that the range created or overwrote stay as they are.
+    pub fn limited(self, only_deleted: bool) -> Self {
+        if only_deleted && matches!(self, Self::Overwrite | Self::Delete) { Self::SkipWritten } else { self }
     }
 
     pub fn label(self) -> &'static str {
@@ -84,6 +90,7 @@ impl RevertAction {
             Self::Same => "already up to date",
             Self::SkipChanged => "to skip (changed later)",
             Self::SkipLeased => "to skip (leased)",
+            Self::SkipWritten => "to skip (not deleted)",
         }
     }
 }

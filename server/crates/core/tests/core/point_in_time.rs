@@ -405,8 +405,13 @@ async fn soak_retention_keeps_the_log_that_can_undo_a_mass_deletion() {
     let fixture = continuous_backup_fixture().await;
     fixture.put_many("/app/", 200, quorate_etcd::PutLease::None).await;
     assert_eq!(fixture.losses().await, []);
+
+    // The console cannot tell the deletion from the write after it.
+    fixture.console.stop().await;
     fixture.delete_prefix("/app/").await;
-    fixture.pitr_wait_for_revision(5).await;
+    fixture.put("/later", "kept").await;
+    let fixture = fixture.restart().await;
+    fixture.pitr_wait_for_revision(6).await;
 
     for _ in 0..3 {
         fixture.clock.advance(10 * DAY);
@@ -420,6 +425,7 @@ async fn soak_retention_keeps_the_log_that_can_undo_a_mass_deletion() {
     fixture.start(&actor, &fixture.plan(&actor, "undo_changes", params).await.unwrap(), "").await.unwrap();
     until(SETTLE_TIMEOUT, "the undo repairs the loss", async || fixture.losses().await.is_empty()).await;
     assert_eq!(fixture.value("/app/199").await.as_deref(), Some("1"));
+    assert_eq!(fixture.value("/later").await.as_deref(), Some("kept"));
     fixture.console.stop().await;
 }
 

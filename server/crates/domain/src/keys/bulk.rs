@@ -126,6 +126,9 @@ pub struct UndoChangesParams {
     /// Also revert keys that had a lease before or after the range. A key whose earlier lease has expired is skipped.
     #[serde(default)]
     pub include_leased: bool,
+    /// Only recreate the deleted keys, and keep all other changes of the range.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_deleted: bool,
     /// The timeline; null for the newest timeline that contains the range.
     #[serde(default)]
     pub timeline: Option<TimelineId>,

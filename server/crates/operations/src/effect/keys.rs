@@ -88,7 +88,12 @@ pub enum KeysCall {
     /// Rolls back `Delete`: recreates the missing keys, except those whose lease has expired.
     Restore,
     /// Selects the keys to revert, and saves their state before the range (`Copied`) and after it (`Backup`).
-    SaveChanges { range: ChangeRange, include_leased: bool },
+    SaveChanges {
+        range: ChangeRange,
+        include_leased: bool,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        only_deleted: bool,
+    },
     /// Returns the keys of `SaveChanges` to their earlier state, unless they have changed since.
     Revert,
     /// Rolls back `Revert` for the keys that have not changed since.
@@ -132,13 +137,14 @@ impl KeysCall {
             Self::Delete { prefix } => {
                 format!("del {}, except keys that changed after they were saved", describe_prefix(prefix))
             }
-            Self::SaveChanges { range, include_leased } => format!(
+            Self::SaveChanges { range, include_leased, only_deleted } => format!(
                 "get {} before and after their changes in revisions {} to {}, and save them to encrypted files on the \
-                 console; skip keys that changed later{}",
+                 console; skip keys that changed later{}{}",
                 describe_prefix(&range.prefix.clone().unwrap_or_default()),
                 range.from_revision,
                 range.to_revision,
-                if *include_leased { "" } else { " and leased keys" }
+                if *include_leased { "" } else { " and leased keys" },
+                if *only_deleted { "; take only deleted keys" } else { "" }
             ),
             Self::Revert => {
                 "del the created keys and put the earlier values, except keys that changed after they were saved".into()

@@ -93,7 +93,8 @@ async fn preview(
         let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
         let existing = read_existing(&client, &keys, REQUEST_TIMEOUT).await?;
         for change in batch {
-            preview.add(&change.key, change.decide(existing.get(change.key.as_bytes()), params.include_leased));
+            let action = change.decide(existing.get(change.key.as_bytes()), params.include_leased);
+            preview.add(&change.key, action.limited(params.only_deleted));
         }
         if Instant::now() >= deadline {
             break;
@@ -111,13 +112,18 @@ fn build_plan(
     // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
     let title = format!("{}: undo revisions {} to {}", record.name, params.from_revision, params.to_revision);
     let mut plan = bulk::plan(KIND, record, title, serde_json::to_value(params)?);
-    let save = KeysCall::SaveChanges { range: params.range(), include_leased: params.include_leased };
+    let save = KeysCall::SaveChanges {
+        range: params.range(),
+        include_leased: params.include_leased,
+        only_deleted: params.only_deleted,
+    };
     plan.steps = vec![
         bulk::step("keep", "Save the earlier and the current values to encrypted files", &target, save, None),
         bulk::step("revert", "Revert the keys", &target, KeysCall::Revert, Some(KeysCall::UndoRevert)),
     ];
     if params.prefix.is_empty() {
-        plan.warnings.push(format!("This reverts the changes of EVERY application that uses {}.", record.name));
+        let changes = if params.only_deleted { "deletions" } else { "changes" };
+        plan.warnings.push(format!("This reverts the {changes} of EVERY application that uses {}.", record.name));
         plan.confirm = Some(record.name.clone());
     }
     match preview {

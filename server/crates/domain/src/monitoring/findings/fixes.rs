@@ -74,6 +74,7 @@ pub(super) fn undo(view: &ClusterView, loss: &DataLoss, timeline: Option<Timelin
         to_revision: JsonU64(loss.after.revision),
         prefix: Key::default(),
         include_leased: false,
+        only_deleted: true,
         timeline,
         snapshot: None,
     })

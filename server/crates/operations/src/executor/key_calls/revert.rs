@@ -16,6 +16,7 @@ impl BulkRun<'_> {
         &mut self,
         range: &ChangeRange,
         include_leased: bool,
+        only_deleted: bool,
     ) -> Result<(), OperationError> {
         // Both files must come from the same selection. The backup is finished last, so both are written again if it is
         // incomplete.
@@ -34,7 +35,7 @@ impl BulkRun<'_> {
             let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
             let existing = self.read_existing(&keys).await?;
             for change in &batch {
-                let action = change.decide(existing.get(change.key.as_bytes()), include_leased);
+                let action = change.decide(existing.get(change.key.as_bytes()), include_leased).limited(only_deleted);
                 *counts.entry(action).or_default() += 1;
                 if !action.is_write() {
                     continue;
