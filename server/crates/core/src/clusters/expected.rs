@@ -176,9 +176,11 @@ impl Clusters {
         };
         tx.commit().await?;
 
-        // A view from before the reading could come back, as that of an emptied cluster.
+        // The last changes before a quiet period still need their census. And a view from before the reading could come
+        // back, as that of an emptied cluster.
         let polled = view.leader_member().and_then(|leader| Some(leader.status.as_ref()?.revision.0));
-        let is_complete = reading.is_some_and(|read| Some(read.revision) == polled) || schedule.reader.is_denied();
+        let is_complete = reading.is_some_and(|read| read.census.is_some() && Some(read.revision) == polled)
+            || schedule.reader.is_denied();
         schedule.compared = is_complete.then(|| fingerprint(&view));
         (schedule.saved_at, schedule.has_unsaved_change) = (Some(Instant::now()), false);
         Ok(marked)

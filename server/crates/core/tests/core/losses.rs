@@ -114,13 +114,11 @@ async fn assert_only_foreign_deletions_are_a_loss(version: &str) {
     let fixture = Fixture::with_config(EtcdCluster::start_version(version, 1).await, |_| {}).await;
     let lease = fixture.etcd.client(0).grant_lease(3600, SETTLE_TIMEOUT).await.unwrap();
     fixture.put_many("/events/", 1000, PutLease::Id(lease)).await;
-    fixture.put_many("/app/", 150, PutLease::None).await;
     fixture.put_many("/config/", 20, PutLease::None).await;
+    assert_eq!(fixture.losses().await, []);
 
-    // A new record starts with a census.
-    fixture.console.stop().await;
-    fixture.commit(async |tx| tx.set_expected_state(&fixture.id, &Default::default()).await).await;
-    let fixture = fixture.restart().await;
+    // These keys are newer than the last routine census.
+    fixture.put_many("/app/", 150, PutLease::None).await;
     assert_eq!(fixture.losses().await, []);
     fixture.etcd.client(0).revoke_lease(lease, SETTLE_TIMEOUT).await.unwrap();
     assert_eq!(fixture.losses().await, []);

@@ -14,6 +14,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// If four fifths of the keys are deleted, half of this many witnesses remain in about one case of 10,000.
 const WITNESSES: usize = 32;
 const MAX_WITNESS_KEY_BYTES: usize = 1024;
+/// etcd blocks the writes of a member while it counts keys.
+const MAX_COUNTED_KEYS: u64 = 100_000;
 const MAX_PATRONI_CLUSTERS: usize = 200;
 const KEYS_PER_TRANSACTION: usize = 96;
 /// etcd loads the values of a page even if it sends only the keys.
@@ -65,13 +67,37 @@ pub(super) async fn read(
     reading.denies_past = denies_past(client, expected, &reading, &at).await?;
 
     let mut patroni: BTreeSet<String> = expected.patroni.keys().cloned().collect();
-    if is_census_due || expected.data.as_ref().is_none_or(|data| data.needs_census(&reading)) {
+    let known = expected.data.as_ref().filter(|data| !is_census_due && !data.needs_census(&reading));
+    let is_current = match known {
+        Some(data) => !has_other_size(client, readable, data.listed, &at).await?,
+        None => false,
+    };
+    if !is_current {
         let omits_leases = status.version.parse().is_ok_and(Version::keys_only_omits_leases);
         let listing = Listing { client, at: &at, omits_leases, bytes: status.db_size_in_use.0 };
         reading.census = Some(listing.census(readable, &mut patroni).await?);
     }
     reading.patroni = patroni_states(client, patroni, &at).await?;
     Ok(reading)
+}
+
+/// Whether the number of keys differs by a tenth from the last census, whose witnesses then no longer represent them.
+async fn has_other_size(
+    client: &MemberClient,
+    ranges: &[KeyRange],
+    listed: u64,
+    at: &Range,
+) -> Result<bool, EtcdError> {
+    if listed > MAX_COUNTED_KEYS {
+        return Ok(false);
+    }
+
+    let mut keys = 0;
+    for (from, end) in ranges.iter().cloned() {
+        let all = Range { from, end: end.map_or(RangeEnd::Last, RangeEnd::Before), count_only: true, ..at.clone() };
+        keys += client.range(&all, TIMEOUT).await?.count;
+    }
+    Ok(keys.abs_diff(listed) * 10 > listed)
 }
 
 fn witness(pair: Pair) -> Witness {
@@ -132,10 +158,10 @@ impl Listing<'_> {
             listed += page.pairs.len() as u64;
 
             for pair in page.pairs {
+                let prefix = str::from_utf8(&pair.key).ok().and_then(|key| key.strip_suffix("/initialize"));
+                let prefix = prefix.filter(|_| patroni.len() < MAX_PATRONI_CLUSTERS);
+                patroni.extend(prefix.map(|prefix| format!("{prefix}/")));
                 if pair.lease != 0 {
-                    let prefix = str::from_utf8(&pair.key).ok().and_then(|key| key.strip_suffix("/leader"));
-                    let prefix = prefix.filter(|_| patroni.len() < MAX_PATRONI_CLUSTERS);
-                    patroni.extend(prefix.map(|prefix| format!("{prefix}/")));
                     continue;
                 }
 

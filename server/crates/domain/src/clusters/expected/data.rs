@@ -117,12 +117,18 @@ impl ExpectedData {
 
     /// Whether an estimate is not good enough, because the keys may be lost.
     pub fn needs_census(&self, reading: &DataReading) -> bool {
-        (self.sampled > 0 && 2 * self.remaining_witnesses(reading).len() <= self.sampled)
+        self.has_new_log(reading)
+            || (self.sampled > 0 && 2 * self.remaining_witnesses(reading).len() <= self.sampled)
             || self.is_replaced_in(reading)
     }
 
+    fn has_new_log(&self, reading: &DataReading) -> bool {
+        let (before, now) = (self.log, reading.log);
+        now.cluster_id != before.cluster_id || now.term < before.term || now.index < before.index
+    }
+
     fn is_replaced_in(&self, reading: &DataReading) -> bool {
-        let (revision, before, now) = (self.count.revision, self.log, reading.log);
+        let revision = self.count.revision;
         let has_changed_in_the_past = |witness: &Witness| {
             reading.find(witness).is_some_and(|found| {
                 (found.mod_revision <= revision && found.mod_revision != witness.mod_revision)
@@ -130,12 +136,13 @@ impl ExpectedData {
             })
         };
         // A new log alone loses nothing: somebody may have restored a current snapshot.
-        let has_new_log = now.cluster_id != before.cluster_id || now.term < before.term || now.index < before.index;
+        let lacks_keys = self.lost_witnesses(reading).next().is_some()
+            || reading.census.as_ref().is_some_and(|census| census.keys < self.count.keys);
 
         reading.revision < revision
             || reading.denies_past
             || self.witnesses.iter().any(has_changed_in_the_past)
-            || (has_new_log && self.lost_witnesses(reading).next().is_some())
+            || (self.has_new_log(reading) && lacks_keys)
     }
 
     pub(super) fn excuse_deletions(&mut self, keys: u64) {

@@ -260,3 +260,16 @@ fn patroni_cluster_is_reported_only_if_it_had_a_leader_and_should_have_one() {
         assert!(!leaderless_after(states), "{states:?}");
     }
 }
+
+#[test]
+fn older_snapshot_with_a_revision_bump_is_a_loss_even_if_it_has_all_witnesses() {
+    let mut cluster = with_keys(3100);
+    let older = cluster.clone();
+    cluster.put("/new/", 0..3);
+    cluster.poll_with_census();
+
+    cluster.restore(&cluster.clone());
+    assert_eq!(cluster.poll(), None, "a current snapshot loses nothing");
+    cluster.restore(&older);
+    assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
+}
