@@ -61,7 +61,8 @@ fn fingerprint(view: &ClusterView) -> u64 {
 fn differs_materially(a: &Expected, b: &Expected) -> bool {
     let keys = |record: &Expected| record.data.as_ref().map(|data| data.count.keys);
     (keys(a), a.operations_seen) != (keys(b), b.operations_seen)
-        || (&a.tolerance, &a.data_loss, &a.patroni) != (&b.tolerance, &b.data_loss, &b.patroni)
+        || (&a.tolerance, &a.patroni) != (&b.tolerance, &b.patroni)
+        || (&a.data_loss, &a.later_loss) != (&b.data_loss, &b.later_loss)
 }
 
 impl Tracker {

@@ -29,6 +29,8 @@ pub struct Expected {
     pub tolerance: Option<ExpectedTolerance>,
     pub data: Option<ExpectedData>,
     pub data_loss: Option<DataLoss>,
+    /// Another loss while `data_loss` was open. It is reported once the first is repaired.
+    pub later_loss: Option<DataLoss>,
     /// The key prefix of each Patroni cluster that had a leader, and since when it has none.
     pub patroni: BTreeMap<String, Option<Timestamp>>,
 }
@@ -145,7 +147,9 @@ impl Expected {
     fn follow_own_changes(&mut self, observed: &Observed<'_>) {
         for operation in observed.operations.iter().filter(|own| own.replaces_data() && own.has_taken_effect()) {
             self.data = None;
-            self.data_loss.take_if(|_| operation.restores_intact_snapshot);
+            if operation.restores_intact_snapshot {
+                (self.data_loss, self.later_loss) = (None, None);
+            }
         }
 
         if let Some(data) = &mut self.data {
@@ -156,18 +160,23 @@ impl Expected {
 
     fn compare_data(&mut self, reading: &DataReading, observed: &Observed<'_>) {
         let has_written_keys = observed.operations.iter().any(OwnOperation::changes_keys);
-        self.data_loss.take_if(|loss| loss.is_repaired(reading, has_written_keys));
-
-        let (data, loss) = data::compare(self.data.as_ref(), reading, observed.now);
+        let (data, mut loss) = data::compare(self.data.as_ref(), reading, observed.now);
+        let counts = self.data.as_ref().zip(data.as_ref()).map(|(before, after)| (before.count, after.count));
         self.data = data;
-        if let (Some(loss), Some(data)) = (&mut self.data_loss, &self.data) {
-            loss.follow(data.count);
+
+        self.later_loss.take_if(|later| later.is_repaired(reading, has_written_keys));
+        if self.data_loss.take_if(|first| first.is_repaired(reading, has_written_keys)).is_some() {
+            // A restore by hand changes the history again, which is the repair and not another loss.
+            let later = self.later_loss.take();
+            loss = if loss.is_some() { None } else { later };
         }
 
-        match (&mut self.data_loss, loss) {
-            // The backups from before the first loss have the most data, but the log can no longer undo it.
-            (Some(first), Some(loss)) => first.kind = first.kind.max(loss.kind),
-            (known, loss) => *known = known.take().or(loss),
+        let Some(first) = &mut self.data_loss else { return self.data_loss = loss };
+        counts.inspect(|(before, after)| first.follow(*before, *after));
+        if let Some(loss) = loss {
+            // The backups from before the first loss come first, but the log can no longer undo it in a new history.
+            first.kind = first.kind.max(loss.kind);
+            self.later_loss.get_or_insert(loss);
         }
     }
 
@@ -184,7 +193,7 @@ impl Expected {
 
     /// The keys that the next reading must look up.
     pub fn witnesses(&self) -> impl Iterator<Item = &Witness> {
-        let lost = self.data_loss.iter().flat_map(|loss| &loss.witnesses);
+        let lost = self.data_loss.iter().chain(&self.later_loss).flat_map(|loss| &loss.witnesses);
         self.data.iter().flat_map(|data| &data.witnesses).chain(lost)
     }
 
@@ -206,7 +215,7 @@ impl Expected {
     /// Makes the cluster's present state the expected one, for the finding `code` with `subject`.
     pub fn accept(&mut self, code: FindingCode, subject: &str) {
         match (code, &mut self.tolerance) {
-            (FindingCode::DataLost | FindingCode::KeysDeleted, _) => self.data_loss = None,
+            (FindingCode::DataLost | FindingCode::KeysDeleted, _) => (self.data_loss, self.later_loss) = (None, None),
             (FindingCode::ToleranceLost, Some(tolerance)) => tolerance.accept(),
             (FindingCode::PatroniLeaderLost, _) => _ = self.patroni.remove(subject),
             _ => {}

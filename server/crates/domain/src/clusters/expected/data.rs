@@ -196,9 +196,10 @@ pub(super) fn compare(
 
 impl DataLoss {
     /// A script that deletes keys one by one goes on after it was noticed, and an undo must cover the rest too.
-    pub(super) fn follow(&mut self, count: KeyCount) {
+    pub(super) fn follow(&mut self, previous: KeyCount, count: KeyCount) {
         let is_recent = count.at.since(self.after.at) <= DELETION_WINDOW_MILLIS;
-        if self.kind == DataLossKind::Deleted && count.keys < self.after.keys && is_recent {
+        let goes_on = previous.keys == self.after.keys && count.keys < previous.keys;
+        if self.kind == DataLossKind::Deleted && goes_on && is_recent {
             self.after = count;
         }
     }

@@ -273,3 +273,34 @@ fn older_snapshot_with_a_revision_bump_is_a_loss_even_if_it_has_all_witnesses() 
     cluster.restore(&older);
     assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
 }
+
+#[test]
+fn restore_by_hand_repairs_a_loss_and_is_not_another() {
+    let mut cluster = with_keys(200);
+    let snapshot = cluster.clone();
+    cluster.wipe();
+    cluster.put("/other/", 0..300);
+    assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
+
+    cluster.restore(&snapshot);
+    assert_eq!([cluster.poll(), cluster.poll()], [None, None]);
+}
+
+#[test]
+fn second_deletion_is_reported_after_the_first_is_repaired() {
+    let mut cluster = with_keys(200);
+    cluster.delete("/app/", 0..190);
+    cluster.poll();
+    let first_end = cluster.revision();
+    cluster.put("/other/", 0..200);
+    cluster.poll();
+    let second_start = cluster.revision();
+    cluster.delete("/other/", 0..200);
+    cluster.delete("/app/", 190..200);
+    cluster.poll();
+    assert_eq!(cluster.record.data_loss.as_ref().unwrap().after.revision, first_end);
+
+    cluster.put("/app/", 0..200);
+    cluster.poll();
+    assert_eq!(cluster.record.data_loss.unwrap().before.revision, second_start);
+}
