@@ -16,20 +16,28 @@ pub(super) struct AcceptArgs {
     /// Accept only the finding with this subject
     #[arg(long)]
     subject: Option<String>,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 impl AcceptArgs {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
-        let Self { cluster, code, subject, yes } = self;
+        let Self { cluster, code, subject, confirm } = self;
         let findings = matching_findings(client, &cluster, &code, subject.as_deref()).await?;
+        if !findings.iter().all(|finding| finding.code.policy().is_loss) {
+            return Err(Failure::error(format!("{code} is not a loss, so it cannot be accepted.")));
+        }
+
         for finding in &findings {
             print::stderr(&format!("{}. {}", finding.title(), finding.evidence));
         }
-        print::stderr("Accepting a loss ends its finding, and retention no longer keeps a backup for it.");
-        ConfirmArgs { dry_run: false, yes }.prompt_for_confirmation(None)?;
+        if findings.iter().any(|finding| finding.code.policy().is_hazard) {
+            print::stderr("Retention can then delete the backups from before the loss.");
+        }
+        if confirm.dry_run {
+            return format.show(&findings, "Nothing was accepted.");
+        }
+        confirm.prompt_for_confirmation(None)?;
 
         let id = names::cluster(client, &cluster).await?.id;
         client.post_json(&format!("/clusters/{id}/accept-loss"), &json!({"code": code, "subject": subject})).await?;

@@ -61,7 +61,9 @@ impl Monitoring {
         let findings: Vec<Finding> =
             own.filter(|finding| finding.code == code && has_subject(finding)).cloned().collect();
         if findings.is_empty() {
-            return Err(CoreError::conflict(format!("{} has no matching finding {}", view.name, code.name())));
+            let subject = request.subject.iter().find(|subject| !subject.is_empty());
+            let subject = subject.map(|subject| format!(" with the subject “{subject}”")).unwrap_or_default();
+            return Err(CoreError::conflict(format!("{} has no finding {}{subject}", view.name, code.name())));
         }
 
         let detail = findings.iter().map(|finding| format!("{}. {}", finding.title(), finding.evidence));

@@ -106,7 +106,7 @@ async fn cluster_that_was_emptied_while_the_console_was_down_keeps_its_last_snap
     assert_eq!(fixture.accept(Code::ToleranceLost).await, Err(ProblemKind::Conflict));
     fixture.accept(Code::DataLost).await.unwrap();
     assert_eq!((fixture.view().await.loss, fixture.losses().await), (None, Vec::new()));
-    assert!(fixture.audit_details("cluster.accept_loss").await[0].contains("500 keys"));
+    assert!(fixture.audit_details("cluster.accept_loss").await[0].contains("no longer has its data"));
     assert!(!fixture.run_schedule(1).await[0].after_loss);
 }
 
@@ -125,7 +125,7 @@ async fn assert_only_foreign_deletions_are_a_loss(version: &str) {
 
     fixture.delete_prefix("/app/").await;
     let finding = fixture.wait_for_loss(Code::KeysDeleted).await;
-    assert!(finding.evidence.contains("of 170 keys without a lease, 20 remained"), "{finding:?}");
+    assert!(finding.evidence.contains("Of 170 keys without a lease, 20 remained"), "{finding:?}");
     fixture.put_many("/app/", 150, PutLease::None).await;
     assert_eq!(fixture.losses().await, []);
 

@@ -31,18 +31,20 @@ fn data_finding(loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
     let DataLoss { before, after, .. } = loss;
     let (had, left, at) = (pluralize_grouped(before.keys, "key"), format_count(after.keys), minute(after.at));
     let (code, evidence) = match loss.kind {
-        DataLossKind::Deleted => {
-            (Code::KeysDeleted, format!("Most keys were deleted: of {had} without a lease, {left} remained at {at}."))
+        DataLossKind::Deleted => (Code::KeysDeleted, format!("Of {had} without a lease, {left} remained at {at}.")),
+        DataLossKind::Replaced => {
+            let (from, to) = (format_count(before.revision), format_count(after.revision));
+            let sign = match after.revision < before.revision {
+                true => format!("its revision had gone back from {from} to {to}"),
+                false => format!("its history up to revision {from} had been replaced"),
+            };
+            let keys = if after.keys < before.keys {
+                format!(" Of {had} without a lease, it had {left}.")
+            } else {
+                String::new()
+            };
+            (Code::DataLost, format!("The cluster no longer has its data: at {at}, {sign}.{keys}"))
         }
-        DataLossKind::Replaced => (
-            Code::DataLost,
-            format!(
-                "The cluster no longer has its data. It had {had} without a lease at revision {}. At {at}, it had \
-                 {left} at revision {}.",
-                format_count(before.revision),
-                format_count(after.revision)
-            ),
-        ),
     };
 
     let mut finding = with_backups(Finding::new(code, Severity::Critical, evidence), loss, observed);
@@ -57,12 +59,15 @@ fn with_backups(mut finding: Finding, loss: &DataLoss, observed: &ClusterObserva
     if *can_undo {
         finding.add_sentence("The continuous backup can undo the deletion.");
     } else if let Some(snapshot) = snapshot {
-        finding.add_sentence(&format!("The last snapshot with the data is from {}, and is kept.", minute(snapshot.at)));
+        let keys =
+            snapshot.content.as_ref().map(|content| format!(" with {}", pluralize_grouped(content.keys.0, "key")));
+        let (keys, at) = (keys.unwrap_or_default(), minute(snapshot.at));
+        finding.add_sentence(&format!("The last snapshot from before, of {at}{keys}, is kept."));
         if timeline.is_some() && snapshot.revision.is_none_or(|revision| revision.0 < loss.before.revision) {
             finding.add_sentence("A point-in-time restore on the Backups tab also brings back later writes.");
         }
     } else {
-        finding.add_sentence("The console has no snapshot with the data. Upload one, or import the keys.");
+        finding.add_sentence("The console has no snapshot from before. Upload one, or import the keys.");
     }
     threat.iter().for_each(|threat| finding.add_sentence(threat));
 

@@ -106,8 +106,11 @@ impl FindingSettings {
             errors.push(FieldError { field: "thresholds.quota_critical_percent".into(), message });
         }
         if let Some(code) = self.dismissed.iter().find(|code| !code.policy().is_dismissible) {
-            let message =
-                format!("{} cannot be dismissed. Change its threshold or use a maintenance window", code.name());
+            let advice = match code.policy().is_loss {
+                true => "Repair the loss, or accept it",
+                false => "Change its threshold or use a maintenance window",
+            };
+            let message = format!("{} cannot be dismissed. {advice}", code.name());
             errors.push(FieldError { field: "dismissed".into(), message });
         }
         if let Err(message) = check_metrics_url(&self.metrics_url) {
