@@ -152,8 +152,10 @@ test("members that a script has removed are added with primary buttons @soak", a
     onHost(kept.number, `for try in $(seq 30); do ${remove} && exit; sleep 1; done; exit 1`);
   }
 
+  // After a login of five minutes ago, the start would ask for the password.
+  await until("the loss", 400, async () => (await server.api.get(`/clusters/${cluster.id}`)).loss, 1000);
   await logIn(page, server.logins.admin);
-  await expect(page.locator(".badge.tone-risk", { hasText: "Fault tolerance lost: 1 of 1 voters" })).toBeVisible({ timeout: 400_000 });
+  await expect(page.locator(".badge.tone-risk", { hasText: "Fault tolerance lost: 1 of 1 voters" })).toBeVisible();
   await followFromList(page, `Missing: ${removed[0].name} and ${removed[1].name}`);
   await shots(page, "banner-tolerance-lost");
 
