@@ -180,6 +180,8 @@ async fn latest_is_refused_after_a_loss_until_that_is_accepted() {
     until("the loss is reported", || async { ctl.run(0, "clusters").await.0.contains("Data lost") }).await;
     ctl.run(5, "status orders").await;
 
+    // Snapshots with the same time have no order.
+    fixture.app.clock.advance(1000);
     let after = ctl.json(0, "snapshot save orders").await;
     let names = ["ambiguous", before["name"].expect_str(), after["name"].expect_str()];
     assert_contains_all(&ctl.run(1, "restore orders latest --yes").await.1, &names);
