@@ -195,11 +195,11 @@ pub(super) fn compare(
 }
 
 impl DataLoss {
-    /// A script that deletes keys one by one goes on after it was noticed, and an undo must cover the rest too.
+    /// Extends the loss while a script continues to delete keys, so that an undo covers all of the deletions.
     pub(super) fn follow(&mut self, previous: KeyCount, count: KeyCount) {
         let is_recent = count.at.since(self.after.at) <= DELETION_WINDOW_MILLIS;
-        let goes_on = previous.keys == self.after.keys && count.keys < previous.keys;
-        if self.kind == DataLossKind::Deleted && goes_on && is_recent {
+        let is_continuing = previous.keys == self.after.keys && count.keys < previous.keys;
+        if self.kind == DataLossKind::Deleted && is_continuing && is_recent {
             self.after = count;
         }
     }

@@ -91,7 +91,7 @@ fn deletion_counts_over_ten_minutes_and_is_dated_from_its_start() {
 }
 
 #[test]
-fn deletion_that_goes_on_extends_the_loss() {
+fn continuing_deletion_extends_the_loss() {
     let mut cluster = with_keys(100);
     let mut end_after = |deleted, minutes| {
         cluster.wait(minutes * MINUTE - 1);
