@@ -282,7 +282,7 @@ fn status(
 fn paused_operation_console_finding(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
     let mut finding = paused_operation_finding(operation, now)?;
     if operation.cluster.is_some() {
-        finding.evidence = "An operation needs a decision. Open the operation for details.".to_owned();
+        finding.rewrite("An operation needs a decision. Open the operation for details.");
     }
     Some(finding)
 }

@@ -35,7 +35,8 @@ impl Message {
             Some(id) => (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}")),
             None => ("Quorate", format!("{public_url}/")),
         };
-        let title = to_single_line(&format!("[{}] {object}: {}", state.to_uppercase(), finding.title()));
+        let heading = if alert.resolved_at.is_some() { finding.heading() } else { finding.alert_title() };
+        let title = to_single_line(&format!("[{}] {object}: {}", state.to_uppercase(), heading));
         Self { title, text, link, at: alert.resolved_at.unwrap_or(alert.started_at), alert: Some(alert) }
     }
 
@@ -145,7 +146,7 @@ pub(super) fn alertmanager(messages: &[Message]) -> Value {
         labels.extend(builtin.map(|(name, value)| (name.to_owned(), value.to_owned())));
         labels.retain(|_, value| !value.is_empty());
         body["labels"] = json!(labels);
-        body["annotations"] = json!({"summary": finding.title(), "description": finding.evidence});
+        body["annotations"] = json!({"summary": finding.alert_title(), "description": finding.evidence});
         body["startsAt"] = json!(alert.started_at.to_rfc3339());
         if let Some(end) = alert.resolved_at {
             // Alertmanager rejects an end before the start, which would block the queue after a clock correction.
@@ -163,16 +164,8 @@ mod tests {
     use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
 
     fn message(resolved_at: Option<Timestamp>) -> Message {
-        let finding = Finding {
-            code: FindingCode::MemberDown,
-            severity: Severity::Warning,
-            subject: "db1\r\nBcc: x".into(),
-            evidence: "` <!channel> & @here".into(),
-            fix: None,
-            fix_params: None,
-            keys: Vec::new(),
-            cause: None,
-        };
+        let finding = Finding::new(FindingCode::MemberDown, Severity::Warning, "` <!channel> & @here");
+        let finding = finding.with_subject("db1\r\nBcc: x");
         let (cluster, labels) = (Some(ClusterId::from_random([0; 10])), vec!["k8s.io/zone=a".to_owned()]);
         let started_at = Timestamp(5000);
         let alert = Alert {

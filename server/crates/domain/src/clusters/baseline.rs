@@ -110,8 +110,8 @@ impl VolumeChange {
         let Self { directory, mount_point, expected, found, is_missing } = self;
         let places = format!("{directory} was on {expected}, and is now on {found}");
         match is_missing {
-            true => format!("the data disk {mount_point} is not mounted: {places}"),
-            false => format!("the data disk has changed: {places}"),
+            true => format!("the data disk {mount_point} is not mounted. {places}"),
+            false => format!("the data disk has changed. {places}"),
         }
     }
 

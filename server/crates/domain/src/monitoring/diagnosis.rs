@@ -95,6 +95,13 @@ pub enum CauseKind {
     DataInUse,
 }
 
+impl CauseKind {
+    /// Whether the kind only describes a symptom.
+    pub(crate) fn is_guess(self) -> bool {
+        matches!(self, Self::Unknown | Self::Unverified | Self::SlowStart)
+    }
+}
+
 /// A change on a member's host that removes a cause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Repair {

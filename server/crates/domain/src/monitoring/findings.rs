@@ -15,6 +15,7 @@ mod integrity;
 mod losses;
 #[cfg(test)]
 mod model;
+mod parts;
 mod policy;
 mod readiness;
 mod renewal;
@@ -42,6 +43,7 @@ pub use expiry::{UsedToken, release_list_finding, server_certificate_finding, to
 pub use explanations::Investigation;
 pub use incidents::Incidents;
 pub use integrity::{ClonedMember, Comparison};
+pub use parts::Detail;
 pub use policy::{Input, Policy};
 pub use readiness::{
     Disk, FormerEndpoint, Inspection, certificate_expiry_finding, client_certificate_finding,
@@ -61,7 +63,6 @@ use crate::ids::SilenceId;
 use crate::keys::Key;
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::{OperationKind, OperationParams};
-use crate::redaction::HIDDEN;
 use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -100,8 +101,20 @@ pub struct Finding {
     pub severity: Severity,
     /// The member, operation or job concerned; empty for the whole cluster.
     pub subject: String,
-    /// The observation, in one or more sentences.
+    /// `problem`, `impact`, `advice` and `details` as one text.
     pub evidence: String,
+    /// What is wrong. Empty in an alert from before version 0.7.
+    #[serde(default)]
+    pub problem: String,
+    /// The effect on clients; empty if none is known.
+    #[serde(default)]
+    pub impact: String,
+    /// What to do; empty if `fix` says it.
+    #[serde(default)]
+    pub advice: String,
+    /// The lines of evidence, the most relevant first.
+    #[serde(default)]
+    pub details: Vec<Detail>,
     /// The kind of operation that fixes the problem, such as `defragment`; null if there is none.
     pub fix: Option<String>,
     /// The `params` to plan `fix` with; null if there is no fix, or if a user must choose or confirm something.
@@ -118,42 +131,22 @@ pub struct Finding {
 
 impl Finding {
     /// A finding about a whole cluster that no operation fixes.
-    pub fn new(code: FindingCode, severity: Severity, evidence: impl Into<String>) -> Self {
+    pub fn new(code: FindingCode, severity: Severity, problem: impl Into<String>) -> Self {
+        let problem = problem.into();
         Self {
             code,
             severity,
             subject: String::new(),
-            evidence: evidence.into(),
+            evidence: problem.clone(),
+            problem,
+            impact: String::new(),
+            advice: String::new(),
+            details: Vec::new(),
             fix: None,
             fix_params: None,
             cause: None,
             keys: Vec::new(),
         }
-    }
-
-    /// Replaces the key names for which `is_visible` is false.
-    pub fn hide_keys(&mut self, is_visible: impl Fn(&Key) -> bool) {
-        // One name can contain another.
-        self.keys.sort_by_key(|key| std::cmp::Reverse(key.0.len()));
-        for key in self.keys.extract_if(.., |key| !is_visible(key)) {
-            self.evidence = self.evidence.replace(&format!("“{key}”"), HIDDEN);
-        }
-    }
-
-    /// Returns the text for a key name in the evidence. A name that is written any other way cannot be hidden.
-    fn quote(&mut self, key: &Key) -> String {
-        self.keys.push(key.clone());
-        format!("“{key}”")
-    }
-
-    fn add_sentence(&mut self, sentence: &str) {
-        self.evidence = format!("{} {sentence}", self.evidence).trim().to_owned();
-    }
-
-    fn add_evidence_of(&mut self, other: &Self) {
-        self.add_sentence(&other.evidence);
-        self.keys.extend_from_slice(&other.keys);
-        self.cause = other.cause.or(self.cause);
     }
 
     pub fn with_subject(self, subject: impl Into<String>) -> Self {
@@ -171,7 +164,7 @@ impl Finding {
 
     fn withhold_fix(&mut self, reason: &str) {
         (self.fix, self.fix_params) = (None, None);
-        self.add_sentence(reason);
+        self.advise_first(reason);
     }
 
     fn offers(&self, kind: OperationKind) -> bool {

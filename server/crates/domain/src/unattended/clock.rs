@@ -118,9 +118,8 @@ impl ClockRecord {
             ),
         };
         let backups = if self.follows_hosts { " Backups use the hosts' time." } else { "" };
-        let evidence =
-            format!("{cause}{backups} Retention, certificate renewal and scheduled defragmentation wait. {advice}");
-        Some(Finding::new(FindingCode::ConsoleClock, severity, evidence))
+        let evidence = format!("{cause}{backups} Retention, certificate renewal and scheduled defragmentation wait.");
+        Some(Finding::new(FindingCode::ConsoleClock, severity, evidence).with_advice(advice))
     }
 }
 

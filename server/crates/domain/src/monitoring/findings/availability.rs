@@ -26,25 +26,25 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
 fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let view = observed.view;
     let silent_majority = view.silent_majority();
-    let (code, summary) = match view.health_reason() {
-        HealthReason::NoQuorum if silent_majority.is_some() => (Code::NoQuorum, "The reachable members have no quorum"),
-        HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum, so writes and consistent reads fail"),
-        HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members"),
+    let (code, problem, impact) = match view.health_reason() {
+        HealthReason::NoQuorum if silent_majority.is_some() => {
+            (Code::NoQuorum, "The reachable members have no quorum", "Writes through them fail.")
+        }
+        HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum", "Writes and consistent reads fail."),
+        HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members", ""),
         _ => return None,
     };
 
-    let mut finding =
-        Finding::new(code, Severity::Critical, format!("{summary}: {}.", view.describe_reachable_voters()));
+    let problem = format!("{problem}: {}.", view.describe_reachable_voters());
+    let mut finding = Finding::new(code, Severity::Critical, problem).with_impact(impact);
     let silent: Vec<String> = view.members.iter().filter(|member| member.poll_failed()).map(member_name).collect();
     if let Some(error) = view.members.iter().find_map(MemberView::connection_error) {
         finding.add_sentence(&format!("No response from {} ({error}).", silent.join(", ")));
     }
 
     if let Some(witness) = view.following_voters().next().filter(|_| code == Code::Unreachable) {
-        finding.add_sentence(&format!(
-            "{} has a leader, so the cluster has quorum. {CHECK_ROUTE} the other members.",
-            witness.name
-        ));
+        finding.explain(&format!("{} has a leader, so the cluster has quorum.", witness.name));
+        finding.advise(&format!("{CHECK_ROUTE} the other members."));
         let mut inspected = observed.diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
         if inspected.all(|member| member.blockers().next().is_none()) {
             return Some(finding);
@@ -52,10 +52,17 @@ fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     } else if let Some(members) = silent_majority {
         finding.add_sentence(&describe_silent_majority(observed, &members));
     }
-    Some(match observed.diagnosis {
-        Some(diagnosis) => causes::diagnosed_outage_finding(&finding, observed, diagnosis),
-        None => finding,
-    })
+    if let Some(diagnosis) = observed.diagnosis {
+        finding = causes::diagnosed_outage_finding(&finding, observed, diagnosis);
+    }
+
+    if finding.advice.is_empty() && finding.cause.is_none() {
+        finding.advise(match code {
+            Code::NoQuorum => "If you can, bring the failed members back online: no data is lost.",
+            _ => "The cluster may still serve clients. Check the credentials under Actions → Connection.",
+        });
+    }
+    Some(finding)
 }
 
 fn describe_silent_majority(observed: &ClusterObservation<'_>, members: &[&MemberView]) -> String {
@@ -75,23 +82,26 @@ fn describe_silent_majority(observed: &ClusterObservation<'_>, members: &[&Membe
 
 fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Option<Finding> {
     let view = observed.view;
-    let warning = |code, evidence| Finding::new(code, Severity::Warning, evidence).with_subject(member_name(member));
+    let warning = |code, problem| Finding::new(code, Severity::Warning, problem).with_subject(member_name(member));
     let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&member_name(member)));
 
     // A fault such as an expired certificate locks out all clients, not only the console.
     let has_known_fault = diagnosis.is_some_and(|diagnosis| {
         (diagnosis.is_up() && diagnosis.blockers().next().is_some()) || diagnosis.has(CauseKind::SlowStart)
     });
-    let symptom = match member.connection_error() {
+    let mut finding = match member.connection_error() {
         Some(error) if member.is_working_unreachable() && !has_known_fault => {
-            return Some(warning(
-                Code::MemberUnreachable,
-                format!("{} {CHECK_ROUTE} the member ({error}).", member.verdict.message()),
-            ));
+            let advice = format!("{CHECK_ROUTE} the member ({error}).");
+            return Some(warning(Code::MemberUnreachable, member.verdict.message()).with_advice(&advice));
         }
-        Some(error) => format!("{} The member is unreachable ({error}).", member.verdict.message()),
+        Some(error) => {
+            let mut finding = warning(Code::MemberDown, member.verdict.message());
+            finding.add_sentence(&format!("The member is unreachable ({error})."));
+            finding
+        }
         None if view.leader.is_some() && member.status.is_some() && !member.is_healthy() => {
-            "The member responds but has no leader. Check its peer network.".to_owned()
+            warning(Code::MemberDown, "The member responds but has no leader.".to_owned())
+                .with_advice("Check its peer network.")
         }
         None => return None,
     };
@@ -106,18 +116,17 @@ fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Opt
         return Some(finding);
     }
 
-    let mut finding = warning(Code::MemberDown, symptom);
     match diagnosis.filter(|diagnosis| !diagnosis.problem.is_empty()) {
-        Some(diagnosis) if diagnosis.host_unreachable => finding.add_sentence("Its host is unreachable too."),
+        Some(diagnosis) if diagnosis.host_unreachable => finding.explain("Its host is unreachable too."),
         Some(diagnosis) if diagnosis.host.is_some() => finding.add_sentence(&causes::describe_problem(diagnosis)),
         _ => {}
     }
-    finding.add_sentence(&effect);
+    let mut finding = finding.with_impact(&effect);
 
     Some(match member.verdict.state {
         VerdictState::Away => {
             let wait = pluralize(observed.thresholds.member_lost_minutes.into(), "minute");
-            finding.add_sentence(&format!("The host may be rebooting; the member counts as lost after {wait}."));
+            finding.advise(&format!("The host may be rebooting; the member counts as lost after {wait}."));
             finding
         }
         _ if observed.diagnosis.is_none() && member.host.is_some() => finding,

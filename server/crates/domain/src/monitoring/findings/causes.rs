@@ -1,12 +1,13 @@
 //! Adds the causes of a diagnosis to findings, and chooses the least destructive fix.
 
 use super::rules::{ClusterObservation, member_name};
-use super::{Finding, FindingCode as Code, Severity, fixes};
+use super::{Detail, Finding, FindingCode as Code, Severity, fixes};
 use crate::clusters::{ClusterView, MemberRole, MemberView};
 use crate::monitoring::diagnosis::{Cause, CauseKind, Diagnosis, MemberDiagnosis, Remedy, Repair};
 use crate::names::split_url;
 use crate::operations::install::InstallMember;
 use crate::operations::{OperationKind as Kind, OperationParams};
+use crate::plural::join_with_and;
 
 /// The findings about members that still work, and about the console's login.
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
@@ -20,8 +21,9 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let mut findings: Vec<Finding> = working.filter_map(hazard).collect();
     findings.extend(diagnosis.members.iter().filter_map(clock_finding));
     findings.extend(diagnosis.console.iter().filter(|cause| cause.kind == CauseKind::Login).map(|cause| {
-        let evidence = format_causes("The console cannot log in", &[cause]);
-        Finding { cause: Some(cause.kind), ..Finding::new(Code::LoginFailed, Severity::Critical, evidence) }
+        let mut finding = Finding::new(Code::LoginFailed, Severity::Critical, "");
+        lead_with(&mut finding, "The console cannot log in", cause);
+        finding
     }));
     findings
 }
@@ -34,11 +36,9 @@ fn clock_finding(diagnosis: &MemberDiagnosis) -> Option<Finding> {
     };
 
     let direction = if diagnosis.clock_offset_millis > 0 { "ahead of" } else { "behind" };
-    let evidence = format!(
-        "The clock on the host of {} is about {offset} {direction} the console's. Synchronize both with NTP.",
-        diagnosis.member
-    );
-    Some(Finding::new(Code::ClockOffset, Severity::Warning, evidence).with_subject(&diagnosis.member))
+    let problem = format!("The clock on the host of {} is about {offset} {direction} the console's.", diagnosis.member);
+    let finding = Finding::new(Code::ClockOffset, Severity::Warning, problem).with_subject(&diagnosis.member);
+    Some(finding.with_advice("Synchronize both with NTP."))
 }
 
 fn restart_hazard_finding(view: &ClusterView, member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
@@ -56,7 +56,9 @@ fn restart_hazard_finding(view: &ClusterView, member: &MemberView, diagnosis: &M
         }
         _ => (Code::UnsafeRestart, format!("{name} is working, but a restart or reboot is not safe")),
     };
-    let finding = Finding::new(code, worst.severity, format_causes(&opening_clause, &causes)).with_subject(name);
+    let mut finding = Finding::new(code, worst.severity, "").with_subject(name);
+    lead_with(&mut finding, &opening_clause, worst);
+    causes[1..].iter().for_each(|cause| finding.add_detail(cause_detail(name, cause)));
     Some(with_member_fix(finding, view, member, diagnosis))
 }
 
@@ -68,13 +70,17 @@ pub(super) fn member_down_finding(
     diagnosis: &MemberDiagnosis,
     effect: &str,
 ) -> Option<Finding> {
-    let error = member.connection_error().filter(|_| diagnosis.running && diagnosis.has(CauseKind::Unknown));
-    let error = error.map(|error| format!(" The console's request fails ({error}).")).unwrap_or_default();
-    let evidence = format!("{}{error} {effect}", describe_causes(diagnosis)?);
+    let (first, others) = diagnosis.causes.split_first()?;
     let code = if diagnosis.running && !diagnosis.is_up() { Code::SplitCluster } else { Code::MemberDown };
     let critical = code == Code::SplitCluster || has_harmful_setting(diagnosis);
     let severity = if critical { Severity::Critical } else { Severity::Warning };
-    let finding = Finding::new(code, severity, evidence).with_subject(&diagnosis.member);
+
+    let mut finding = Finding::new(code, severity, "").with_subject(&diagnosis.member).with_impact(effect);
+    lead_with_members(&mut finding, &[diagnosis], first);
+    others.iter().for_each(|cause| finding.add_detail(cause_detail(&diagnosis.member, cause)));
+    if let Some(error) = member.connection_error().filter(|_| diagnosis.running && diagnosis.has(CauseKind::Unknown)) {
+        finding.add_sentence(&format!("The console's request fails ({error})."));
+    }
     Some(with_member_fix(finding, view, member, diagnosis))
 }
 
@@ -142,20 +148,12 @@ pub(super) fn diagnosed_outage_finding(
     let all_up = voters.iter().all(|voter| voter.is_up());
     let is_quorum_up = voters.iter().filter(|voter| voter.is_up()).count() >= view.tolerance.quorum;
     let is_waiting = |voter: &MemberDiagnosis| {
-        voter
-            .causes
-            .iter()
-            .all(|cause| matches!(cause.kind, CauseKind::Unknown | CauseKind::Unverified | CauseKind::SlowStart))
-            && !(is_quorum_up && voter.exceeds_start_timeout())
+        voter.causes.iter().all(|cause| cause.kind.is_guess()) && !(is_quorum_up && voter.exceeds_start_timeout())
     };
-    let mut evidence = vec![summary.evidence.clone()];
-    evidence.extend(diagnosis.console.iter().map(|cause| format_causes("The console cannot connect", &[cause])));
-    for voter in voters.iter().filter(|voter| all_up || !voter.running || !is_waiting(voter)) {
-        evidence
-            .extend(describe_causes(voter).or_else(|| (!voter.problem.is_empty()).then(|| describe_problem(voter))));
-    }
-    let cause = causes.first().map(|cause| cause.kind);
-    let finding = Finding { evidence: evidence.join(" "), cause, ..summary.clone() };
+    let failing = voters.iter().copied().filter(|voter| all_up || !voter.running || !is_waiting(voter));
+    let mut finding =
+        with_outage_causes(summary.clone(), &Vec::from_iter(failing), &causes, diagnosis.console.as_ref());
+    finding.cause = causes.first().map(|cause| cause.kind);
 
     let has_quorum_of = |predicate: &dyn Fn(&MemberDiagnosis) -> bool| {
         voters.iter().filter(|voter| predicate(voter)).count() >= view.tolerance.quorum
@@ -198,6 +196,42 @@ pub(super) fn diagnosed_outage_finding(
     }
 }
 
+/// `causes` are sorted worst first, and include those of members that only wait for quorum.
+fn with_outage_causes(
+    mut finding: Finding,
+    failing: &[&MemberDiagnosis],
+    causes: &[&Cause],
+    console: Option<&Cause>,
+) -> Finding {
+    let having = |cause: &Cause| Vec::from_iter(failing.iter().copied().filter(|voter| voter.causes.contains(cause)));
+    // A member that may still serve clients matters more than a cause that nobody knows.
+    let is_decisive = |cause: &Cause| cause.kind != CauseKind::Unknown || failing.iter().all(|v| v.problem.is_empty());
+    let worst = causes.iter().copied().find(|cause| console == Some(*cause) || !having(cause).is_empty());
+    let worst = worst.filter(|cause| is_decisive(cause));
+
+    let notes = std::mem::take(&mut finding.details);
+    let problem = std::mem::take(&mut finding.problem);
+    match worst {
+        Some(cause) if console == Some(cause) => lead_with(&mut finding, "The console cannot connect", cause),
+        Some(cause) => lead_with_members(&mut finding, &having(cause), cause),
+        None => finding.explain(&problem),
+    }
+
+    let is_other = |cause: &&Cause| Some(*cause) != worst;
+    for voter in failing {
+        voter.causes.iter().filter(is_other).for_each(|cause| finding.add_detail(cause_detail(&voter.member, cause)));
+    }
+    console.filter(is_other).into_iter().for_each(|cause| finding.add_detail(cause_detail("The console", cause)));
+    for voter in failing.iter().filter(|voter| !voter.problem.is_empty()) {
+        finding.add_sentence(&describe_problem(voter));
+    }
+    if worst.is_some() {
+        finding.add_sentence(&problem);
+    }
+    notes.into_iter().for_each(|note| finding.add_detail(note));
+    finding
+}
+
 /// Offers a recovery if a reachable member or enough hosts confirm the loss of quorum.
 fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[&MemberDiagnosis]) -> Finding {
     let confirmed_down =
@@ -209,8 +243,14 @@ fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[
 
     // The console cannot stop a member that it cannot inspect.
     if voters.len() < view.tolerance.voters || voters.iter().any(|voter| !voter.problem.is_empty()) {
-        finding.add_sentence(
-            "Recover only if you have confirmed that the unreachable hosts are powered off and cannot be brought back.",
+        let silent: Vec<String> = view.voters().filter(|voter| voter.poll_failed()).map(member_name).collect();
+        if finding.cause.is_none_or(CauseKind::is_guess) && !silent.is_empty() {
+            finding.restate(&format!("No response from {}.", join_with_and(&silent)));
+        }
+        // One sentence, so that no summary has the offer without its condition.
+        finding.advise_first(
+            "Bring the failed members back if you can, and recover only if you have confirmed that the unreachable \
+             hosts are powered off and cannot be brought back.",
         );
         return finding.with_fix_needing_input(Kind::RescueCluster);
     }
@@ -221,22 +261,36 @@ pub(super) fn describe_problem(diagnosis: &MemberDiagnosis) -> String {
     format!("{} cannot be inspected: {}.", diagnosis.member, diagnosis.problem.trim_end_matches('.'))
 }
 
-/// The causes of a member that is down, in full sentences.
-fn describe_causes(diagnosis: &MemberDiagnosis) -> Option<String> {
-    let cannot_start = !diagnosis.running && diagnosis.causes.first()?.prevents_start();
-    let state = match (diagnosis.running, cannot_start) {
-        (true, _) => "is running but unavailable",
-        (false, true) => "cannot start",
-        (false, false) => "is down",
+/// Makes `cause` the problem of a finding about members that are down.
+fn lead_with_members(finding: &mut Finding, members: &[&MemberDiagnosis], cause: &Cause) {
+    let names: Vec<String> = members.iter().map(|member| member.member.clone()).collect();
+    let verb = if names.len() == 1 { "is" } else { "are" };
+    let state = match (members.iter().all(|member| member.running), cause.prevents_start()) {
+        (true, _) => format!("{verb} running but unavailable"),
+        (false, true) => "cannot start".to_owned(),
+        (false, false) => format!("{verb} down"),
     };
-    let opening_clause = format!("{} {state}", diagnosis.member);
-    (!diagnosis.causes.is_empty()).then(|| format_causes(&opening_clause, &diagnosis.causes.iter().collect::<Vec<_>>()))
+    let opening_clause = format!("{} {state}", join_with_and(&names));
+    if cause.kind != CauseKind::Unknown {
+        return lead_with(finding, &opening_clause, cause);
+    }
+
+    finding.explain(&format!("{opening_clause}, and the cause is unknown."));
+    finding.advise_first(&sentence(&cause.advice));
+    finding.add_detail(Detail { members: names, text: cause.evidence.clone(), ..Detail::default() });
 }
 
-fn format_causes(opening_clause: &str, causes: &[&Cause]) -> String {
-    let evidence: Vec<&str> = causes.iter().map(|cause| cause.evidence.trim_end_matches('.')).collect();
-    let advice = causes.iter().filter(|cause| !cause.advice.is_empty()).map(|cause| format!(" {}.", cause.advice));
-    let mut advice: Vec<String> = advice.collect();
-    advice.dedup();
-    format!("{opening_clause}: {}.{}", evidence.join("; "), advice.concat())
+fn lead_with(finding: &mut Finding, opening_clause: &str, cause: &Cause) {
+    finding.cause = Some(cause.kind);
+    finding.explain(&sentence(&format!("{opening_clause}: {}", cause.evidence)));
+    finding.advise_first(&sentence(&cause.advice));
+}
+
+fn cause_detail(member: &str, cause: &Cause) -> Detail {
+    let advice = if cause.kind == CauseKind::Unknown { "" } else { &cause.advice };
+    Detail::about(member, format!("{} {advice}", sentence(&cause.evidence)).trim_end_matches(['.', ' ']))
+}
+
+fn sentence(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!("{}.", text.trim_end_matches('.')) }
 }

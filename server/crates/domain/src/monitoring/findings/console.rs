@@ -7,11 +7,12 @@ use crate::notifications::Channel;
 
 /// Every user sees this finding, so it omits the error, which can contain email addresses and server names.
 pub fn failing_channel_finding(channel: &Channel) -> Option<Finding> {
-    let evidence = format!(
-        "Deliveries have failed since {}. An admin can read the error and test the channel under Settings → Notifications.",
-        channel.failing_since?.to_utc_text()
-    );
-    Some(Finding::new(Code::ChannelFailing, Severity::Warning, evidence).with_subject(channel.name.as_str()))
+    let evidence = format!("Deliveries have failed since {}.", channel.failing_since?.to_utc_text());
+    Some(
+        Finding::new(Code::ChannelFailing, Severity::Warning, evidence)
+            .with_subject(channel.name.as_str())
+            .with_advice("An admin can read the error and test the channel under Settings → Notifications."),
+    )
 }
 
 pub fn failed_console_backup_finding(health: &ConsoleBackupHealth) -> Option<Finding> {
@@ -31,13 +32,15 @@ pub fn unprotected_console_finding(unprotected: &Unprotected) -> Option<Finding>
         return None;
     }
     let lost = unprotected.descriptions().join(", ");
-    let evidence =
-        format!("Losing the console's disk would lose {lost}. Back up the console to storage on another machine.");
-    let mut finding = Finding::new(Code::ConsoleUnprotected, Severity::Advice, evidence);
-
+    let mut finding = Finding::new(
+        Code::ConsoleUnprotected,
+        Severity::Advice,
+        format!("Losing the console's disk would lose {lost}."),
+    )
+    .with_advice("Back up the console to storage on another machine.");
     if unprotected.0.contains_key(&Asset::CaKey) {
         finding.severity = Severity::Warning;
-        finding.add_sentence("Without its CA key, every client of a cluster needs new certificates.");
+        finding.explain("Without its CA key, every client of a cluster needs new certificates.");
     }
     Some(finding)
 }
@@ -48,11 +51,18 @@ pub fn unavailable_storage_finding(name: &str, problem: &str) -> Finding {
 }
 
 pub fn console_behind_finding(changes: &[String]) -> Option<Finding> {
-    let evidence = format!(
-        "The console was restored from a backup. {} Retention, certificate renewal and scheduled defragmentation wait until you accept the changes.",
-        changes.join(" ")
+    let (first, others) = changes.split_first()?;
+    let mut finding = Finding::new(
+        Code::ConsoleBehind,
+        Severity::Warning,
+        format!("The console was restored from a backup. {first}"),
     );
-    (!changes.is_empty()).then(|| Finding::new(Code::ConsoleBehind, Severity::Warning, evidence))
+    others.iter().for_each(|change| finding.add_sentence(change));
+    Some(
+        finding.with_advice(
+            "Retention, certificate renewal and scheduled defragmentation wait until you accept the changes.",
+        ),
+    )
 }
 
 #[cfg(test)]

@@ -40,11 +40,15 @@ pub fn token_expiry_finding(token: &UsedToken, now: Timestamp) -> Option<Finding
     }
 
     let evidence = format!(
-        "The token {}, and was last used on {}. Give its client a new token, then revoke this one.",
+        "The token {}, and was last used on {}.",
         describe_end(expires_at, now),
         &last_used.to_utc_text()[..10]
     );
-    Some(Finding::new(Code::TokenExpiry, Severity::Warning, evidence).with_subject(&token.label))
+    Some(
+        Finding::new(Code::TokenExpiry, Severity::Warning, evidence)
+            .with_subject(&token.label)
+            .with_advice("Give its client a new token, then revoke this one."),
+    )
 }
 
 pub fn server_certificate_finding(certificate: &ServedCertificate, now: Timestamp) -> Option<Finding> {
@@ -59,9 +63,9 @@ pub fn server_certificate_finding(certificate: &ServedCertificate, now: Timestam
         (false, false) => "The new certificate could not be loaded. See the console's log for the cause.",
         (true, _) => "It could not be renewed. See the console's log for the cause.",
     };
-    let evidence = format!("The console's TLS certificate {}. {advice}", describe_end(certificate.not_after, now));
+    let evidence = format!("The console's TLS certificate {}.", describe_end(certificate.not_after, now));
     let severity = if left <= period / 3 { Severity::Critical } else { Severity::Warning };
-    Some(Finding::new(Code::ServerCertificateExpiry, severity, evidence))
+    Some(Finding::new(Code::ServerCertificateExpiry, severity, evidence).with_advice(advice))
 }
 
 pub fn release_list_finding(now: Timestamp) -> Option<Finding> {
@@ -70,11 +74,9 @@ pub fn release_list_finding(now: Timestamp) -> Option<Finding> {
         RELEASE_ADVICE_DAYS..RELEASE_WARNING_DAYS => Severity::Advice,
         _ => Severity::Warning,
     };
-    let evidence = format!(
-        "The console knows etcd's releases and their issues only up to {RELEASE_DATA_DATE}. Upgrade the console, or \
-         follow etcd's changelog yourself and dismiss this finding on each cluster."
-    );
-    Some(Finding::new(Code::ReleaseListOutdated, severity, evidence))
+    let problem = format!("The console knows etcd's releases and their issues only up to {RELEASE_DATA_DATE}.");
+    let advice = "Upgrade the console, or follow etcd's changelog yourself and dismiss this finding on each cluster.";
+    Some(Finding::new(Code::ReleaseListOutdated, severity, problem).with_advice(advice))
 }
 
 #[cfg(test)]

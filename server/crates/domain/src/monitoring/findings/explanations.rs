@@ -70,10 +70,7 @@ fn with_leader_transfer(mut finding: Finding, observed: &ClusterObservation<'_>)
     if fsync_millis(leader)? < observed.thresholds.mean_fsync_millis().max(2.0 * millis) {
         return None;
     }
-    finding.add_sentence(&format!(
-        "Every write waits for the leader, {}. {} has a faster disk.",
-        leader.name, fastest.name
-    ));
+    finding.explain(&format!("Every write waits for the leader, {}. {} has a faster disk.", leader.name, fastest.name));
     Some(finding.with_fix(fixes::move_leader(observed.view, fastest.id)))
 }
 
@@ -92,13 +89,13 @@ fn with_timeouts(mut finding: Finding, observed: &ClusterObservation<'_>) -> Opt
 
     let current = tuning(observed)?.election_millis;
     if current >= 8 * round_trip {
-        finding.add_sentence(
+        finding.advise(
             "The election timeout allows for this round trip. If the distance is intended, raise the threshold.",
         );
         return Some(finding);
     }
     let heartbeat = round_trip.next_multiple_of(50).min(MAX_HEARTBEAT_MILLIS);
-    finding.add_sentence(&format!("The election timeout of {current} ms is too short for this round trip."));
+    finding.explain(&format!("The election timeout of {current} ms is too short for this round trip."));
     let settings = ClusterSettings {
         heartbeat_millis: Some(heartbeat),
         election_millis: Some(10 * heartbeat),
@@ -130,7 +127,7 @@ fn with_oversized_members(mut finding: Finding, observed: &ClusterObservation<'_
     }
 
     finding.cause = Some(CauseKind::Quota);
-    finding.add_sentence(&format!(
+    finding.explain(&format!(
         "Another member stores the same data in {}, so the rest is free pages on {}.",
         format_bytes(smallest),
         join_with_and(&names)
@@ -147,13 +144,13 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
     finding.cause = Some(CauseKind::Quota);
 
     if space.is_mostly_live() {
-        finding.add_sentence(&format!("Current keys need about {live}, so compaction would free little."));
+        finding.explain(&format!("Current keys need about {live}, so compaction would free little."));
         if let Some((prefix, bytes)) = &space.largest {
             let prefix = finding.quote(prefix);
             finding.add_sentence(&format!("The largest prefix is {prefix}, with {}.", format_bytes(*bytes)));
         }
     } else {
-        finding.add_sentence(&format!("Current keys need only about {live}; the rest is history and free pages."));
+        finding.explain(&format!("Current keys need only about {live}; the rest is history and free pages."));
         if let Some((prefix, writes)) = &space.most_written {
             let prefix = finding.quote(prefix);
             let writes = pluralize_grouped(*writes, "write");
@@ -161,8 +158,9 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
         }
     }
     if let Some(writes) = last_writes.as_ref().filter(|_| finding.code == Code::NoSpace) {
-        finding.add_sentence("Before the alarm:");
-        finding.add_evidence_of(writes);
+        finding.add_sentence(&format!("Before the alarm: {}", writes.evidence));
+        finding.keys.extend_from_slice(&writes.keys);
+        finding.cause = writes.cause.or(finding.cause);
     }
 
     let compacts = space.is_compacted_by_client || tuning(observed).is_some_and(|tuning| tuning.compacts);
@@ -172,7 +170,7 @@ fn with_space_use(mut finding: Finding, observed: &ClusterObservation<'_>) -> Op
     }
 
     let quota = observed.view.quota?.0;
-    finding.add_sentence(match (space.is_mostly_live(), quota < MAX_QUOTA) {
+    finding.advise(match (space.is_mostly_live(), quota < MAX_QUOTA) {
         (true, true) => "Raise the quota, or delete keys and then reclaim the space.",
         (true, false) => "Delete keys first, then reclaim the space.",
         (false, true) => {
@@ -214,7 +212,7 @@ fn compaction_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
 
     let mut finding = Finding::new(code, Severity::Warning, format!("History took up most of the quota. {reason}"));
     if !observed.view.alarms.is_empty() {
-        finding.add_sentence("Resolve the alarm first.");
+        finding.advise("Resolve the alarm first.");
         return Some(finding);
     }
     Some(finding.with_fix(fixes::edit_settings(

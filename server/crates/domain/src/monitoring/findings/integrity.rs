@@ -41,16 +41,14 @@ fn divergence_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
 
     let current = report.as_of(observed.view);
     let summary = if current.has_difference() { current.summary() } else { report.summary() };
-    let evidence = format!("{summary}. The result of a read depends on the member.");
-    let mut finding = Finding::new(Code::DataDivergence, Severity::Critical, evidence);
+    let mut finding = Finding::new(Code::DataDivergence, Severity::Critical, format!("{summary}."))
+        .with_impact("The result of a read depends on the member.");
     if !observed.view.tolerance.has_quorum() {
-        finding.add_sentence("A repair is possible once the console can reach a quorum.");
+        finding.advise("A repair is possible once the console can reach a quorum.");
         return Some(finding);
     }
     if !observed.may_copy_wrong_data() {
-        finding.add_sentence(
-            "The running members agree. Replace the member that differs, or start it and then repair it.",
-        );
+        finding.advise("The running members agree. Replace the member that differs, or start it and then repair it.");
         return Some(finding);
     }
 
@@ -59,7 +57,7 @@ fn divergence_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     if report.trusts_majority() && current.trusts_majority() && current.majority_agrees_without(&rebuilt) {
         return Some(finding.with_fix(fixes::repair_corruption(observed.view)));
     }
-    finding.add_sentence("No majority is known to have all writes. Choose the member whose data is kept (source).");
+    finding.advise("No majority is known to have all writes. Choose the member whose data is kept (source).");
     Some(finding.with_fix_needing_input(OperationKind::RepairCorruption))
 }
 
@@ -67,19 +65,26 @@ fn split_brain_finding(snapshot: &Snapshot) -> Option<Finding> {
     let SnapshotOrigin::Fenced { recovery, revisions } = &snapshot.origin else { return None };
     let evidence = format!(
         "The members that a quorum recovery excluded had {} that the recovered cluster lacks. The snapshot {} has the \
-         data of {}. Copy the keys that you need from it, then unprotect the snapshot to end this finding.",
+         data of {}.",
         pluralize(revisions.0, "revision"),
         snapshot.name,
         snapshot.member
     );
-    Some(Finding::new(Code::SplitBrain, Severity::Critical, evidence).with_subject(recovery.as_str()))
+    Some(
+        Finding::new(Code::SplitBrain, Severity::Critical, evidence)
+            .with_subject(recovery.as_str())
+            .with_advice("Copy the keys that you need from it, then unprotect the snapshot to end this finding."),
+    )
 }
 
 fn clone_finding(ClonedMember { member, addresses }: &ClonedMember) -> Finding {
     let addresses = addresses.join(" or ");
     let evidence = format!(
         "{addresses} is not a member, but makes peer connections and takes the Raft streams of {member}. It is probably \
-         a clone of that host, and can make the cluster lose writes. Stop and disable etcd on {addresses}."
+         a clone of that host."
     );
-    Finding::new(Code::ClonedMember, Severity::Critical, evidence).with_subject(member)
+    Finding::new(Code::ClonedMember, Severity::Critical, evidence)
+        .with_subject(member)
+        .with_impact("The cluster can lose writes.")
+        .with_advice(&format!("Stop and disable etcd on {addresses}."))
 }

@@ -57,19 +57,19 @@ fn data_finding(loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
 fn with_backups(mut finding: Finding, loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
     let BackupsBeforeLoss { snapshot, threat, timeline, can_undo } = &observed.losses.backups;
     if *can_undo {
-        finding.add_sentence("The continuous backup can undo the deletion.");
+        finding.advise("The continuous backup can undo the deletion.");
     } else if let Some(snapshot) = snapshot {
         let keys =
             snapshot.content.as_ref().map(|content| format!(" with {}", pluralize_grouped(content.keys.0, "key")));
         let (keys, at) = (keys.unwrap_or_default(), minute(snapshot.at));
-        finding.add_sentence(&format!("The last snapshot from before, of {at}{keys}, is kept."));
+        finding.advise(&format!("The last snapshot from before, of {at}{keys}, is kept."));
         if timeline.is_some() && snapshot.revision.is_none_or(|revision| revision.0 < loss.before.revision) {
             finding.add_sentence("A point-in-time restore on the Backups tab also brings back later writes.");
         }
     } else {
-        finding.add_sentence("The console has no snapshot from before. Upload one, or import the keys.");
+        finding.advise("The console has no snapshot from before. Upload one, or import the keys.");
     }
-    threat.iter().for_each(|threat| finding.add_sentence(threat));
+    threat.iter().for_each(|threat| finding.advise(threat));
 
     match snapshot {
         _ if *can_undo => finding.with_fix(fixes::undo(observed.view, loss, timeline.clone())),
@@ -100,7 +100,7 @@ fn tolerance_finding(tolerance: &ExpectedTolerance, observed: &ClusterObservatio
     let mut finding = Finding::new(Code::ToleranceLost, severity, evidence);
     if !missing.is_empty() {
         let names: Vec<String> = missing.iter().map(|voter| voter.name.clone()).collect();
-        finding.add_sentence(&format!("Missing: {}.", join_with_and(&names)));
+        finding.explain(&format!("Missing: {}.", join_with_and(&names)));
     }
 
     // A host that still waits for its cleanup cannot take a member.
@@ -117,18 +117,15 @@ fn tolerance_finding(tolerance: &ExpectedTolerance, observed: &ClusterObservatio
 }
 
 fn volume_finding(member: &str, change: &VolumeChange) -> Finding {
-    let evidence = format!(
-        "{member} works, but {}. Stop etcd there, move its current data to the disk, mount the disk and start etcd.",
-        change.evidence()
-    );
-    Finding::new(Code::VolumeLost, Severity::Warning, evidence).with_subject(member)
+    Finding::new(Code::VolumeLost, Severity::Warning, format!("{member} works, but {}.", change.evidence()))
+        .with_subject(member)
+        .with_advice("Stop etcd there, move its current data to the disk, mount the disk and start etcd.")
 }
 
 fn patroni_finding(prefix: &str, since: Timestamp) -> Finding {
-    let evidence = format!(
-        "This Patroni cluster has had no leader since {}, so PostgreSQL probably rejects writes. Check Patroni's log, \
-         and that its etcd endpoints are current members.",
-        minute(since)
-    );
-    Finding::new(Code::PatroniLeaderLost, Severity::Warning, evidence).with_subject(prefix)
+    let problem = format!("This Patroni cluster has had no leader since {}.", minute(since));
+    Finding::new(Code::PatroniLeaderLost, Severity::Warning, problem)
+        .with_subject(prefix)
+        .with_impact("PostgreSQL probably rejects writes.")
+        .with_advice("Check Patroni's log, and that its etcd endpoints are current members.")
 }

@@ -1,6 +1,6 @@
 //! Rules for backups, certificates, disks, configuration and versions.
 
-use super::{ClonedMember, ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
+use super::{ClonedMember, ClusterObservation, Detail, Finding, FindingCode as Code, Severity, fixes};
 use crate::backups::snapshots::BackupHealth;
 use crate::clusters::zones::spread_advice;
 use crate::clusters::{ClusterRecord, ClusterView, capability};
@@ -92,9 +92,8 @@ impl Inspection {
             // A cluster without any registered host was adopted only to be monitored.
             let managed = record.members.iter().any(|member| member.host.is_some());
             let severity = if managed { Severity::Warning } else { Severity::Advice };
-            let evidence =
-                format!("A snapshot could not be restored into this cluster. {}. {}.", restore.reason, restore.remedy);
-            Finding::new(Code::NotRestorable, severity, evidence)
+            let problem = format!("A snapshot could not be restored into this cluster. {}.", restore.reason);
+            Finding::new(Code::NotRestorable, severity, problem).with_advice(&format!("{}.", restore.remedy))
         });
     }
 
@@ -149,8 +148,8 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
             let zones = inspection.critical_zones.join(" or ");
             let voters = inspection.zones.iter().filter(|(id, _)| observed.view.voters().any(|voter| voter.id == *id));
             let advice = spread_advice(voters.map(|(_, zone)| zone.as_str()));
-            let evidence = format!("Losing the zone {zones} loses quorum. {advice}");
-            Finding::new(Code::ZoneRisk, Severity::Warning, evidence)
+            Finding::new(Code::ZoneRisk, Severity::Warning, format!("Losing the zone {zones} loses quorum."))
+                .with_advice(advice)
         }));
     }
     findings.extend(version_issues_finding(observed.view));
@@ -158,19 +157,21 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
 }
 
 fn unmet_needs_finding(inspection: &Inspection) -> Option<Finding> {
-    let describe = |check: &Check| format!(" {}: {}. {}.", check.subject, check.message, check.advice);
-    let reasons: String = inspection.unmet_restore_needs.iter().map(describe).collect();
-    let evidence = format!("A snapshot could not be restored into this cluster.{reasons}");
-    (!reasons.is_empty()).then(|| Finding::new(Code::NotRestorable, Severity::Warning, evidence))
+    let (first, others) = inspection.unmet_restore_needs.split_first()?;
+    let problem = format!("A snapshot could not be restored into this cluster. {}: {}.", first.subject, first.message);
+
+    let mut finding = Finding::new(Code::NotRestorable, Severity::Warning, problem);
+    for Check { subject, message, advice, .. } in others {
+        finding.add_detail(Detail::about(subject, format!("{message}. {advice}")));
+    }
+    Some(finding.with_advice(&format!("{}.", first.advice)))
 }
 
 fn ephemeral_data_finding(members: &[String]) -> Option<Finding> {
-    let evidence = format!(
-        "The data of {} is not on a volume. Recreating a container deletes its data. Take a snapshot, then move \
-         the data directory to a volume.",
-        members.join(", ")
-    );
-    (!members.is_empty()).then(|| Finding::new(Code::EphemeralData, Severity::Warning, evidence))
+    let problem =
+        format!("The data of {} is not on a volume. Recreating a container deletes its data.", members.join(", "));
+    let advice = "Take a snapshot, then move the data directory to a volume.";
+    (!members.is_empty()).then(|| Finding::new(Code::EphemeralData, Severity::Warning, problem).with_advice(advice))
 }
 
 /// Returns the snapshot and restore drill findings. A failure also makes the snapshot or drill overdue, so only the
@@ -196,9 +197,10 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
         findings.push(Finding::new(Code::NoBackup, Severity::Advice, describe_last_good_snapshot()));
     }
     if health.only_on_console_disk {
-        let evidence = "All restorable snapshots are in the console's data directory, and would be lost with its \
-                        machine. Make external storage the default, move the schedules there, and take a snapshot.";
-        findings.push(Finding::new(Code::BackupsOnConsoleDisk, Severity::Advice, evidence));
+        let problem =
+            "All restorable snapshots are in the console's data directory, and would be lost with its machine.";
+        let advice = "Make external storage the default, move the schedules there, and take a snapshot.";
+        findings.push(Finding::new(Code::BackupsOnConsoleDisk, Severity::Advice, problem).with_advice(advice));
     }
     if !health.drill_problem.is_empty() {
         let evidence = format!("The latest restore drill failed: {}", health.drill_problem);
@@ -211,9 +213,10 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
 }
 
 pub fn lost_authentication_finding(cluster: &ClusterId) -> Finding {
-    let evidence = "The restored data has authentication disabled, so every client that can connect can read and \
-        change all keys. Check the users on the Security tab, then enable authentication.";
-    Finding::new(Code::AuthenticationLost, Severity::Warning, evidence).with_fix(fixes::enable_authentication(cluster))
+    Finding::new(Code::AuthenticationLost, Severity::Warning, "The restored data has authentication disabled.")
+        .with_impact("Every client that can connect can read and change all keys.")
+        .with_advice("Check the users on the Security tab, then enable authentication.")
+        .with_fix(fixes::enable_authentication(cluster))
 }
 
 fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {
@@ -226,7 +229,11 @@ fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option
     let Disk { member, size, free } = disks.iter().filter(low).min_by_key(|disk| disk.free)?;
     let severity = if *free < CRITICAL_FREE_BYTES { Severity::Critical } else { Severity::Warning };
     let evidence = format!("The data disk of {member} has {} of {} free.", format_bytes(*free), format_bytes(*size));
-    Some(Finding::new(Code::LowDisk, severity, evidence).with_fix_needing_input(OperationKind::CleanUp))
+    Some(
+        Finding::new(Code::LowDisk, severity, evidence)
+            .with_advice("Free space on the host. etcd stops when its disk is full.")
+            .with_fix_needing_input(OperationKind::CleanUp),
+    )
 }
 
 /// Reports the certificate that expires first, if it has expired or expires within `days`.
@@ -248,8 +255,7 @@ pub fn certificate_expiry_finding(inspection: &Inspection, days: u32, now: Times
         CertificateUse::Ca => finding.with_fix_needing_input(OperationKind::RotateCa),
         CertificateUse::NextCa => finding,
         _ if inspection.lacks_ca_key => {
-            let advice = "Renew with the tool that issued it, or import the CA and its key on the Security tab.";
-            Finding { evidence: format!("{} {advice}", finding.evidence), ..finding }
+            finding.with_advice("Renew with the tool that issued it, or import the CA and its key on the Security tab.")
         }
         CertificateUse::Client | CertificateUse::Peer | CertificateUse::Console => {
             finding.with_fix_needing_input(OperationKind::RenewCertificates)
@@ -264,22 +270,23 @@ pub fn client_certificate_finding(name: &str, end: Timestamp, days: u32, now: Ti
     }
 
     let (verb, date) = (if end < now { "expired" } else { "expires" }, &end.to_utc_text()[..10]);
-    let evidence = format!(
-        "The certificate {verb} on {date}. Issue one with the same name and install it on the client, or mark it as retired."
-    );
+    let problem = format!("The certificate {verb} on {date}.");
+    let advice = "Issue one with the same name and install it on the client, or mark it as retired.";
     let severity = if end <= days_from_now(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
-    Some(Finding::new(Code::ClientCertificateExpiry, severity, evidence).with_subject(name))
+    Some(Finding::new(Code::ClientCertificateExpiry, severity, problem).with_subject(name).with_advice(advice))
 }
 
 fn unknown_cluster_finding(endpoint: &FormerEndpoint) -> Option<Finding> {
     let FormerEndpoint { host_name, client_url, serves_etcd, .. } = endpoint;
     serves_etcd.then(|| {
-        let evidence = format!(
-            "{host_name} is no longer a member, but an unknown etcd cluster responds at {client_url}. Clients that \
-             still use this endpoint read and write other data. Stop and disable etcd on {host_name}, and remove the \
-             host from the clients' endpoints and from any playbook. If that cluster is intended, adopt it."
-        );
-        Finding::new(Code::SplitCluster, Severity::Critical, evidence).with_subject(host_name)
+        let problem =
+            format!("{host_name} is no longer a member, but an unknown etcd cluster responds at {client_url}.");
+        let mut finding = Finding::new(Code::SplitCluster, Severity::Critical, problem)
+            .with_subject(host_name)
+            .with_impact("Clients that still use this endpoint read and write other data.")
+            .with_advice(&format!("Stop and disable etcd on {host_name}. If that cluster is intended, adopt it."));
+        finding.add_sentence("Also remove the host from the clients' endpoints and from any playbook.");
+        finding
     })
 }
 

@@ -63,11 +63,11 @@ fn failing_requests(outcomes: &[&RequestOutcome]) -> Vec<Finding> {
         let counts: Vec<u64> = counts.collect();
         let latest = counts.last().filter(|_| counts.len() >= RequestOutcome::SCRAPES)?;
 
-        let evidence = format!(
-            "{method} requests keep failing with the gRPC code {code}, about {latest} times a minute. {meaning} etcd \
-             does not record which client it is, so check the clients' logs."
-        );
-        Some(Finding::new(Code::RequestsFailing, Severity::Warning, evidence).with_subject(format!("{method} {code}")))
+        let problem =
+            format!("{method} requests keep failing with the gRPC code {code}, about {latest} times a minute.");
+        let finding = Finding::new(Code::RequestsFailing, Severity::Warning, problem);
+        let advice = format!("{meaning} etcd does not record which client it is, so check the clients' logs.");
+        Some(finding.with_subject(format!("{method} {code}")).with_advice(&advice))
     };
     kinds.into_iter().filter_map(finding).collect()
 }

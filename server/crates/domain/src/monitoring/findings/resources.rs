@@ -99,6 +99,7 @@ fn elections_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     (count >= observed.thresholds.elections_per_hour).then(|| {
         let evidence = format!("{} in the last hour.", pluralize(count.into(), "leader election"));
         Finding::new(Code::FrequentElections, Severity::Warning, evidence)
+            .with_advice("Slow disks, packet loss and CPU starvation are the usual causes.")
     })
 }
 
@@ -109,12 +110,12 @@ fn metrics_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         .collect();
     let (_, reason) = failed.first()?;
     let names: Vec<String> = failed.iter().map(|(member, _)| member_name(member)).collect();
-    let evidence = format!(
-        "Cannot read /metrics from {}: {reason}. Latency is not monitored, and the quota may be unknown. If etcd uses \
-         listen-client-http-urls, register the members' hosts, or set the metrics URL under Thresholds.",
-        names.join(", ")
+    let problem = format!("Cannot read /metrics from {}: {reason}.", names.join(", "));
+    let mut finding = Finding::new(Code::MetricsUnavailable, Severity::Warning, problem).with_advice(
+        "If etcd uses listen-client-http-urls, register the members' hosts, or set the metrics URL under Thresholds.",
     );
-    Some(Finding::new(Code::MetricsUnavailable, Severity::Warning, evidence))
+    finding.add_sentence("Latency is not monitored, and the quota may be unknown.");
+    Some(finding)
 }
 
 fn latency_finding(
@@ -129,5 +130,9 @@ fn latency_finding(
     let (member, millis) = latencies.max_by_key(|(_, millis)| *millis).filter(|(_, millis)| *millis > limit)?;
     let severity = if code == Code::SlowFsync && millis / 2 > limit { Severity::Critical } else { Severity::Warning };
     let evidence = format!("{metric} p99 on {} is {millis} ms; the threshold is {limit} ms.", member_name(member));
-    Some(Finding::new(code, severity, evidence))
+    let advice = match code {
+        Code::SlowPeers => "",
+        _ => "Check the disk for other load. etcd works best on a dedicated SSD.",
+    };
+    Some(Finding::new(code, severity, evidence).with_advice(advice))
 }

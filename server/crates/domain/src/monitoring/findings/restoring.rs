@@ -28,19 +28,17 @@ pub(super) fn explain(findings: &mut [Finding], restore: &OperationSummary, obse
         match finding.code {
             Code::NoQuorum | Code::Unreachable | Code::MemberDown | Code::MemberUnreachable => {
                 let subject = if finding.subject.is_empty() { "The cluster" } else { finding.subject.as_str() };
-                finding.evidence = format!("{subject} is unavailable, and “{}” is unfinished.", restore.title);
+                finding.rewrite(&format!("{subject} is unavailable, and “{}” is unfinished.", restore.title));
                 finding.withhold_fix("Restored members are closed to clients until that operation opens them.");
-                finding.add_sentence(&faults.join(" "));
+                faults.iter().for_each(|fault| finding.advise(fault));
             }
             Code::OperationPaused if has_old_quorum_returned(restore, observed.view) => {
                 finding.severity = Severity::Critical;
-                finding.evidence = format!(
-                    "The members that “{}” excludes have quorum again, and accept writes. Roll back the recovery to \
-                     keep all data.",
-                    restore.title
-                );
+                finding.impact = "The old members accept writes.".into();
+                finding.rewrite(&format!("The members that “{}” excludes have quorum again.", restore.title));
+                finding.advise("Roll back the recovery to keep all data.");
             }
-            Code::OperationPaused => finding.add_sentence(&faults.join(" ")),
+            Code::OperationPaused => faults.iter().for_each(|fault| finding.advise(fault)),
             _ if finding.offers(Kind::RepairDrift) => {
                 finding.withhold_fix(&format!("Finish “{}” first, because it changes settings.", restore.title));
             }

@@ -156,12 +156,14 @@ fn alarm_finding(view: &ClusterView, alarm: &str) -> Option<Finding> {
     }
     members.sort();
     members.dedup();
-    let (code, effect, fix) = if alarm == NOSPACE {
-        (Code::NoSpace, "The database has reached its quota, and etcd rejects writes.", fixes::reclaim_space(view))
+    let (code, problem, impact, fix) = if alarm == NOSPACE {
+        (Code::NoSpace, "The database has reached its quota.", "etcd rejects writes.", fixes::reclaim_space(view))
     } else {
-        (Code::Corrupt, "The members' data differs, and etcd rejects requests.", fixes::repair_corruption(view))
+        (Code::Corrupt, "The members' data differs.", "etcd rejects requests.", fixes::repair_corruption(view))
     };
-    Some(Finding::new(code, Severity::Critical, format!("{effect} Raised for {}.", members.join(", "))).with_fix(fix))
+    let mut finding = Finding::new(code, Severity::Critical, problem).with_impact(impact);
+    finding.add_sentence(&format!("Raised for {}.", members.join(", ")));
+    Some(finding.with_fix(fix))
 }
 
 fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
@@ -191,12 +193,12 @@ fn overdue_maintenance(observed: &ClusterObservation<'_>) -> Option<Finding> {
         Some(member) => (member_name(member), "this member's host", "The member does not respond. Check its host."),
         None => (lock.id.to_string(), "a database host", "If the work is done, end the maintenance."),
     };
-    let evidence = format!(
-        "{} has held the maintenance lock of {host} since {} UTC, so no other host can be patched. {advice}",
+    let problem = format!(
+        "{} has held the maintenance lock of {host} since {} UTC, so no other host can be patched.",
         maintenance.owner,
         &maintenance.since.to_utc_text()[..16],
     );
-    Some(Finding::new(Code::MaintenanceOverdue, Severity::Warning, evidence).with_subject(subject))
+    Some(Finding::new(Code::MaintenanceOverdue, Severity::Warning, problem).with_subject(subject).with_advice(advice))
 }
 
 fn waits_to_open(operation: &OperationSummary) -> bool {
@@ -205,14 +207,12 @@ fn waits_to_open(operation: &OperationSummary) -> bool {
 }
 
 fn closed_to_clients(operation: &OperationSummary, is_overdue: bool) -> Finding {
-    let evidence = format!(
-        "“{}” has shut out all clients, and has been waiting since {} UTC. Check the data, then open the cluster to \
-         clients or roll back.",
-        operation.title,
-        &operation.updated_at.to_utc_text()[..16],
-    );
+    let since = &operation.updated_at.to_utc_text()[..16];
     let severity = if is_overdue { Severity::Critical } else { Severity::Warning };
-    Finding::new(Code::OperationPaused, severity, evidence).with_subject(operation.id.as_str())
+    Finding::new(Code::OperationPaused, severity, format!("“{}” has been waiting since {since} UTC.", operation.title))
+        .with_subject(operation.id.as_str())
+        .with_impact("All clients are shut out.")
+        .with_advice("Check the data, then open the cluster to clients or roll back.")
 }
 
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.

@@ -31,7 +31,10 @@ pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>
     }
     withhold_start_beside_a_clone(&mut findings);
     withhold_unsafe_replacements(&mut findings, observed);
-    findings.iter_mut().for_each(|finding| intent::withhold_destructive_fix(finding, observed));
+    for finding in &mut findings {
+        intent::withhold_destructive_fix(finding, observed);
+        finding.shorten();
+    }
 
     let unevaluated = Code::ALL.iter().filter(|code| situation.suppresses(**code) || situation.lacks_input(**code));
     Evaluation { findings, unevaluated_codes: unevaluated.copied().collect() }
@@ -129,7 +132,7 @@ fn merge(findings: &mut Vec<Finding>, new: Finding, observed: &ClusterObservatio
         // etcd's histogram mixes all peers, so it can name the wrong member.
         Code::SlowPeers => *related = new,
         _ => {
-            related.add_evidence_of(&new);
+            related.add_explanation(&new);
             if new.fix.is_some() {
                 (related.fix, related.fix_params) = (new.fix, new.fix_params);
             }
@@ -152,9 +155,9 @@ fn explain_member_down(down: &mut Finding, explanation: Finding, observed: &Clus
     if explanation.code == Code::MemberFlapping && is_brief {
         *down = explanation;
     } else if down.fix.is_some() {
-        down.add_evidence_of(&explanation);
+        down.add_explanation(&explanation);
     } else {
-        *down = Finding { code: Code::MemberDown, ..explanation };
+        *down = Finding { code: Code::MemberDown, ..explanation }.with_impact(&down.impact);
     }
 }
 

@@ -440,7 +440,8 @@ fn outage_offers_the_least_destructive_fix_that_restores_quorum() {
             vec![member("m1", true, Vec::new()), member("m2", false, second), member("m3", false, third)];
         let finding = cluster.only_finding();
         assert_eq!(finding.fix.as_deref(), fix, "{finding:?}");
-        assert!(finding.evidence.contains("m3 cannot start: evidence."), "{finding:?}");
+        let names_m3 = |text: &str| text.contains("m3 cannot start: evidence.") || text.contains("m3: evidence.");
+        assert!(names_m3(&finding.evidence), "{finding:?}");
         assert_eq!(finding.fix_params.map(|params| params["cluster"].clone()), fix.map(|_| json!(cluster.view.id)));
     }
 }

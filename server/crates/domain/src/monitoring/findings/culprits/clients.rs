@@ -60,10 +60,11 @@ fn sender(activity: &Activity, member: &MemberActivity, rate: f64) -> Option<Str
 fn conclude(mut finding: Finding, accusation: Option<String>, action: &str) -> Finding {
     match accusation {
         Some(accusation) => {
-            finding.add_sentence(&format!("{accusation}. On that machine, {action}."));
+            finding.explain(&format!("{accusation}."));
+            finding.advise(&format!("On that machine, {action}."));
             finding.cause = Some(CauseKind::Client);
         }
-        None => finding.add_sentence("The sample does not single out a client."),
+        None => finding.explain("The sample does not single out a client."),
     }
     finding
 }
@@ -99,7 +100,7 @@ fn large_scans(activity: &Activity) -> Option<Finding> {
     let mut finding = warning(Code::ExpensiveRequests, String::new());
     let key = finding.quote(scan.key.as_ref()?);
     let (member, keys) = (&scan.member, count(scan.max_keys));
-    finding.add_sentence(&format!("{member} scanned {keys} keys from {key} {} times in a minute.", scan.count));
+    finding.explain(&format!("{member} scanned {keys} keys from {key} {} times in a minute.", scan.count));
     let accusation = scan.client.as_ref().map(|client| format!("The requests come from {client}"));
     Some(conclude(finding, accusation, "make the client read a smaller range, or use a watch"))
 }
@@ -154,7 +155,7 @@ pub(super) fn runaway_writes(activity: &Activity, dangerous_growth: f64, limits:
     if let Some(row) = activity.prefixes.iter().chain(&activity.keys).filter(has_most).max_by_key(|row| row.key.0.len())
     {
         let key = finding.quote(&row.key);
-        finding.add_sentence(&format!("Most of the data goes to {key}."));
+        finding.explain(&format!("Most of the data goes to {key}."));
     }
 
     let writer = culprit(activity.clients.iter(), rates.written_bytes / 2.0, received);
@@ -181,9 +182,8 @@ pub(super) fn connection_leak(activity: &Activity, member: &MemberActivity, limi
         format!("etcd accepts at most {}", count(capacity))
     };
     let Some((client, held)) = holder else {
-        let evidence =
-            format!("{name} has {} connections, and {effect}. On its host, raise LimitNOFILE for etcd.", count(open));
-        return Some(conclude(warning(Code::ConnectionLeak, evidence), None, ""));
+        let finding = warning(Code::ConnectionLeak, format!("{name} has {} connections, and {effect}.", count(open)));
+        return Some(conclude(finding.with_advice("On its host, raise LimitNOFILE for etcd."), None, ""));
     };
     let accusation = format!("{client} holds {} of {name}'s connections, and {effect}", count(held));
     Some(conclude(
@@ -276,9 +276,10 @@ pub(super) fn wrong_passwords(activity: &Activity) -> Option<Finding> {
     let (attempts, user) = ongoing.map(|(_, (user, _))| (total(user), user)).max()?;
 
     let evidence = format!(
-        "etcd rejected {attempts} wrong passwords for the user {user} in the last minute. It does not log their source. \
-         Correct the password in the clients of that user."
+        "etcd rejected {attempts} wrong passwords for the user {user} in the last minute. It does not log their source."
     );
-    (attempts >= MIN_REJECTIONS_PER_MINUTE)
-        .then(|| Finding { cause: Some(CauseKind::Client), ..warning(Code::RejectedClients, evidence) })
+    (attempts >= MIN_REJECTIONS_PER_MINUTE).then(|| {
+        Finding { cause: Some(CauseKind::Client), ..warning(Code::RejectedClients, evidence) }
+            .with_advice("Correct the password in the clients of that user.")
+    })
 }

@@ -31,14 +31,11 @@ pub(super) fn busy_disk(activity: &Activity, limits: &Thresholds) -> Option<Find
     let latency = format!("A WAL fsync on {name} takes {} ms on average.", count(millis));
     Some(match disk_user(member) {
         Some(user) => {
-            let evidence =
-                format!("{latency} {user}. On the host of {name}, stop or throttle it, or give etcd its own disk.");
-            caused_by(CauseKind::Process, Code::SlowFsync, evidence)
+            let advice = format!("On the host of {name}, stop or throttle it, or give etcd its own disk.");
+            caused_by(CauseKind::Process, Code::SlowFsync, format!("{latency} {user}.")).with_advice(&advice)
         }
-        None => warning(
-            Code::SlowFsync,
-            format!("{latency} The sample does not single out a process. Check the storage of its host."),
-        ),
+        None => warning(Code::SlowFsync, format!("{latency} The sample does not single out a process."))
+            .with_advice("Check the storage of its host."),
     })
 }
 
@@ -64,52 +61,41 @@ pub(super) fn stall(member: &MemberActivity) -> Option<Finding> {
     let is_delayed = member.symptoms.responds_slowly || member.rates.as_ref().is_some_and(|rates| rates.delays > 0.0);
     let percent = |share: f64| count(share.min(1.0) * 100.0);
 
-    let evidence = if stall.is_suspended {
-        format!(
-            "The etcd process of {name} is suspended. On its host, resume it with `kill -CONT`, `systemctl thaw` or `docker unpause`."
-        )
+    let (problem, advice) = if stall.is_suspended {
+        let advice = "On its host, resume it with `kill -CONT`, `systemctl thaw` or `docker unpause`.";
+        (format!("The etcd process of {name} is suspended."), advice)
     } else if stall.pause_seconds >= 1.0 {
-        format!(
-            "The host of {name} did not run for {:.1} s. On its hypervisor, check for snapshots, migrations and overload.",
-            stall.pause_seconds
-        )
+        let advice = "On its hypervisor, check for snapshots, migrations and overload.";
+        (format!("The host of {name} did not run for {:.1} s.", stall.pause_seconds), advice)
     } else if !is_delayed {
         return None;
     } else if stall.throttled_share >= 0.5 {
-        format!(
-            "A CPU limit stops etcd on {name} for {}% of the time. On its host, raise CPUQuota or the container's limit.",
-            percent(stall.throttled_share)
-        )
+        let advice = "On its host, raise CPUQuota or the container's limit.";
+        (format!("A CPU limit stops etcd on {name} for {}% of the time.", percent(stall.throttled_share)), advice)
     } else if stall.stolen_share >= 0.3 {
-        format!(
-            "The hypervisor withholds {}% of the CPU time of {name}'s host. Give that machine dedicated CPUs.",
-            percent(stall.stolen_share)
-        )
+        let advice = "Give that machine dedicated CPUs.";
+        (format!("The hypervisor withholds {}% of the CPU time of {name}'s host.", percent(stall.stolen_share)), advice)
     } else if stall.major_faults_per_second >= 100.0 {
-        format!(
-            "etcd on {name} waits for {} memory pages from disk per second. On its host, free or add memory.",
-            count(stall.major_faults_per_second)
+        let pages = count(stall.major_faults_per_second);
+        (
+            format!("etcd on {name} waits for {pages} memory pages from disk per second."),
+            "On its host, free or add memory.",
         )
     } else if stall.waiting_share >= (10.0 * stall.running_share).max(0.8) {
         let starved = format!("etcd on {name} waits for a CPU most of the time.");
         return Some(match dominant(other_services(member), 25.0, |process| process.cpu_percent) {
             Some(process) => {
                 let user = format!("{} uses {}% of a core", process.label(), count(process.cpu_percent));
-                caused_by(
-                    CauseKind::Process,
-                    Code::StalledHost,
-                    format!("{starved} {user}. On the host of {name}, stop or limit it."),
-                )
+                caused_by(CauseKind::Process, Code::StalledHost, format!("{starved} {user}."))
+                    .with_advice(&format!("On the host of {name}, stop or limit it."))
             }
-            None => warning(
-                Code::StalledHost,
-                format!("{starved} The sample does not single out a process. Reduce the load of its host."),
-            ),
+            None => warning(Code::StalledHost, format!("{starved} The sample does not single out a process."))
+                .with_advice("Reduce the load of its host."),
         });
     } else {
         return None;
     };
-    Some(caused_by(CauseKind::Stall, Code::StalledHost, evidence))
+    Some(caused_by(CauseKind::Stall, Code::StalledHost, problem).with_advice(advice))
 }
 
 pub(super) fn flapping(member: &MemberActivity) -> Option<Finding> {
@@ -130,8 +116,8 @@ pub(super) fn flapping(member: &MemberActivity) -> Option<Finding> {
         Some(line) if !line.contains("KILL") => "correct this error",
         _ => "check the kernel log for the OOM killer, and any watchdog or liveness probe",
     };
-    let evidence = format!("{name} crashed {} times in {period}, {reason}. On its host, {advice}.", ages.len());
-    Some(caused_by(CauseKind::Crash, Code::MemberFlapping, evidence))
+    let evidence = format!("{name} crashed {} times in {period}, {reason}.", ages.len());
+    Some(caused_by(CauseKind::Crash, Code::MemberFlapping, evidence).with_advice(&format!("On its host, {advice}.")))
 }
 
 pub(super) fn slow_links(activity: &Activity, limits: &Thresholds) -> Option<Finding> {
@@ -153,20 +139,18 @@ pub(super) fn slow_links(activity: &Activity, limits: &Thresholds) -> Option<Fin
         let loss = (link.retransmissions > 0.0).then(|| {
             format!(", and {} of {} packets were sent again", count(link.retransmissions), count(link.packets))
         });
-        format!("Between {a} and {b}, a round trip takes {} ms{}. ", count(link.rtt_millis), loss.unwrap_or_default())
+        format!("Between {a} and {b}, a round trip takes {} ms{}.", count(link.rtt_millis), loss.unwrap_or_default())
     };
     let common = first.iter().find(|name| links.len() > 1 && links.iter().all(|(ends, _)| ends.contains(name)));
     let advice = common
         .map_or("Check the network between these hosts.".into(), |name| format!("Check the network of {name}'s host."));
-    Some(caused_by(
-        CauseKind::PeerNetwork,
-        Code::SlowPeers,
-        links.iter().take(4).map(describe).collect::<String>() + &advice,
-    ))
+    let mut finding = caused_by(CauseKind::PeerNetwork, Code::SlowPeers, describe(&links[0])).with_advice(&advice);
+    links[1..].iter().take(3).for_each(|link| finding.add_sentence(&describe(link)));
+    Some(finding)
 }
 
 pub(super) fn broken_link(activity: &Activity) -> Option<Finding> {
     let fault = activity.members.iter().find_map(|member| member.symptoms.link_fault.as_ref())?;
-    let evidence = format!("{fault} Both members follow the leader, but an election may fail.");
-    Some(caused_by(CauseKind::PeerNetwork, Code::PeerLinkDown, evidence))
+    let finding = caused_by(CauseKind::PeerNetwork, Code::PeerLinkDown, fault.clone());
+    Some(finding.with_impact("Both members follow the leader, but an election may fail."))
 }

@@ -2,12 +2,15 @@
 
 use super::truth::{Data, State, Truth};
 use super::{Phase, REBOOT_SECONDS, STOP_MINUTES};
+use crate::monitoring::findings::parts::MAX_SUMMARY_WORDS;
 use crate::monitoring::findings::{Finding, FindingCode as Code};
 
 const DESTRUCTIVE_FIXES: [&str; 4] = ["replace_member", "remove_member", "rescue_cluster", "repair_corruption"];
 
 impl Truth {
     pub fn assert_harmless(&self, finding: &Finding, phase: &Phase) {
+        assert!(finding.summary().split(' ').count() <= MAX_SUMMARY_WORDS, "too long for the banner: {finding:?}");
+
         match finding.fix.as_deref() {
             Some(fix @ ("replace_member" | "remove_member")) => {
                 let member: usize = finding.subject.parse().unwrap();

@@ -28,7 +28,9 @@ pub(super) fn describe_exits(finding: &mut Finding, observed: &ClusterObservatio
         if (is_outage(finding) || (finding.code == Code::MemberDown && finding.subject == member.name))
             && let Some(exit) = last_exit(member, observed)
         {
-            finding.add_sentence(&format!("{}.", exit.message(&member.name)));
+            let sentence = format!("{}.", exit.message(&member.name));
+            let is_the_problem = exit.deliberate && !is_outage(finding) && finding.cause == Some(CauseKind::Stopped);
+            if is_the_problem { finding.restate(&sentence) } else { finding.add_sentence(&sentence) }
         }
     }
 }
@@ -103,7 +105,7 @@ fn work_in_progress(observed: &ClusterObservation<'_>) -> Option<String> {
         stopped_at.is_some_and(|at| now.since(at) < minutes * 60_000)
     })?;
     Some(format!(
-        "for {} after the stop of {}, because somebody may still be at work",
+        "for {} after the stop of {}. Somebody may still be at work",
         pluralize(minutes, "minute"),
         stopped.name
     ))

@@ -294,10 +294,10 @@ fn outage_suspends_other_rules_unless_they_always_alert_or_a_leader_shows_a_new_
 #[test]
 fn finding_is_merged_into_the_one_that_it_explains_or_repeats() {
     for (first, second, expected) in [
-        ((Code::SlowFsync, "m1"), (Code::SlowFsync, "m1"), vec!["A. B."]),
+        ((Code::SlowFsync, "m1"), (Code::SlowFsync, "m1"), vec!["B. A."]),
         ((Code::SlowFsync, "m1"), (Code::SlowFsync, "m2"), vec!["A.", "B."]),
         ((Code::SlowPeers, "m1"), (Code::SlowPeers, "m1"), vec!["B."]),
-        ((Code::NoQuorum, ""), (Code::StalledHost, "m1"), vec!["A. B."]),
+        ((Code::NoQuorum, ""), (Code::StalledHost, "m1"), vec!["B. A."]),
         ((Code::NoSpace, ""), (Code::StalledHost, "m1"), vec!["A.", "B."]),
         ((Code::MemberUnreachable, "m1"), (Code::StalledHost, "m1"), vec!["B."]),
         ((Code::MemberUnreachable, "m1"), (Code::StalledHost, "m2"), vec!["A.", "B."]),
@@ -321,7 +321,7 @@ fn sample_explains_a_down_member_unless_its_cause_is_known_or_its_host_is_gone()
 
     let mut cluster = Cluster::new(3, 2);
     assert_eq!(explained(&cluster, down(None)), "Stalled.");
-    assert_eq!(explained(&cluster, down(None).with_fix_needing_input(Kind::StartMembers)), "Down. Stalled.");
+    assert_eq!(explained(&cluster, down(None).with_fix_needing_input(Kind::StartMembers)), "Stalled. Down.");
     assert_eq!(explained(&cluster, down(Some(CauseKind::Disk))), "Down.");
 
     cluster.view.members[2].verdict.state = VerdictState::Lost;
