@@ -3,7 +3,7 @@
 mod firing;
 mod silences;
 
-use crate::components::clusters::findings::{reload_on_findings_change, title};
+use crate::components::clusters::findings::reload_on_findings_change;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, titled_panel};
 use crate::components::forms::{ButtonVariant, link_button, query_param_signal, search_field};
 use crate::data::{BoxedView, PageData, memo};
@@ -105,7 +105,7 @@ fn resolved_row(alert: &Alert) -> Row {
     let cells = vec![
         cluster_cell(alert.cluster.as_ref(), &alert.cluster_name),
         Cell::badge(Tone::Quiet, severity_label(alert.finding.severity).1),
-        Cell::Text(title(&alert.finding)),
+        Cell::Text(alert.finding.heading()),
         Cell::Text(alert.finding.evidence.clone()),
         Cell::Ago(alert.started_at),
         Cell::Number { value: duration, text: format::duration(duration) },

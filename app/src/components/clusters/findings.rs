@@ -3,7 +3,7 @@
 use super::pending_operation;
 use crate::clock::Clock;
 use crate::components::RequestTask;
-use crate::components::display::{ProblemBox, Tone, badge};
+use crate::components::display::{ProblemBox, Tone, badge, time};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::manual::manual_link;
 use crate::data::{BoxedView, memo, refresh_signal};
@@ -14,7 +14,9 @@ use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Input, Severity};
+use quorate_domain::monitoring::findings::{
+    Detail, Finding, FindingCode, FindingStatus, FleetFindings, Input, Severity,
+};
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 use quorate_domain::{Action, ClusterId};
 use std::convert::identity;
@@ -47,13 +49,6 @@ pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
         Severity::Warning => (Tone::Risk, "Warning"),
         Severity::Critical => (Tone::Bad, "Critical"),
     }
-}
-
-/// Returns the finding's title. The ID of an operation is omitted, because the finding's evidence text describes
-/// the operation better.
-pub(crate) fn title(finding: &Finding) -> String {
-    let is_operation = matches!(finding.code, FindingCode::OperationPaused | FindingCode::SplitBrain);
-    if is_operation { finding.code.title().to_owned() } else { finding.title() }
 }
 
 /// The page with the details of a finding, and the text of a link to it.
@@ -130,13 +125,27 @@ pub(crate) fn fix_link(status: &FindingStatus) -> Option<(String, String)> {
     Some((href, format!("{label}…")))
 }
 
+/// The summary of a finding, and its collapsed evidence. Without a known cause, the first lines are all there is to act
+/// on, so they are open.
+pub(crate) fn finding_text(finding: &Finding) -> AnyView {
+    let line = |detail: &Detail| {
+        view! { <p class="evidence-line">{detail.line()}" "<small>{detail.at.map(time::ago)}</small></p> }.boxed()
+    };
+    let mut open: Vec<AnyView> = finding.details.iter().map(line).collect();
+    let folded = open.split_off(finding.open_details());
+
+    let label = if open.is_empty() { "Evidence" } else { "More evidence" };
+    let folded = (!folded.is_empty()).then(|| view! { <details><summary>{label}</summary>{folded}</details> }.boxed());
+    view! { <p>{finding.summary()}</p>{open}{folded} }.boxed()
+}
+
 /// A finding or an operation with its buttons.
-pub(crate) fn banner_row(tone: Memo<Tone>, title: AnyView, text: String, buttons: Vec<AnyView>) -> AnyView {
+pub(crate) fn banner_row(tone: Memo<Tone>, title: AnyView, text: AnyView, buttons: Vec<AnyView>) -> AnyView {
     view! {
         <li class=move || format!("banner-row {}", tone.get().class())>
             {move || tone.get().icon().view()}
             <p class="note-title">{title}</p>
-            <p class="finding-evidence">{text}</p>
+            <div class="finding-evidence">{text}</div>
             <div class="finding-actions">{buttons}</div>
         </li>
     }
@@ -207,9 +216,9 @@ fn finding_row(status: &FindingStatus, button: Option<AnyView>) -> AnyView {
     view! {
         <li class="attention-line">
             {owner_link}
-            {badge(status_label(status).0, title(&status.finding))}
+            {badge(status_label(status).0, status.finding.heading())}
             {button}
-            <span class="finding-evidence">{status.finding.evidence.clone()}</span>
+            <span class="finding-evidence">{status.finding.summary()}</span>
             {(status.finding.code == FindingCode::ConsoleUnprotected).then(enable_console_backups_button)}
             {manual_link(status.finding.code.manual_section())}
         </li>

@@ -102,14 +102,14 @@ pub(crate) fn row(pending: &PendingOperation, severity: Memo<Option<Severity>>, 
     let title = memo(move || heading(&summary, cluster.as_ref().map(|view| view.get()).as_ref(), clock.now()));
     // A screen reader would announce every tick of the duration.
     let title = view! { <span aria-live="off">{move || title.get()}</span> }.boxed();
-    banner_row(tone, title, text, vec![continue_button(pending, variant), link])
+    banner_row(tone, title, text.into_any(), vec![continue_button(pending, variant), link])
 }
 
 /// Replaces the row of a quorum recovery that must not continue.
 pub(crate) fn old_quorum_row(id: &OperationId, variant: ButtonVariant) -> AnyView {
     let text = "The excluded members accept writes again. Roll back the recovery to keep all data.";
     let link = link_button(variant, routes::operation(id), "View operation");
-    banner_row(memo(|| Tone::Bad), "Quorum has returned".into_any(), text.to_owned(), vec![link])
+    banner_row(memo(|| Tone::Bad), "Quorum has returned".into_any(), text.into_any(), vec![link])
 }
 
 /// Retries a paused operation, or continues a waiting operation after a confirmation.

@@ -1,7 +1,7 @@
 //! The firing alerts, each with its fix.
 
 use super::{cluster_cell, empty_text, filtered, severity_label};
-use crate::components::clusters::findings::{details_link, fix_link, title};
+use crate::components::clusters::findings::{details_link, finding_text, fix_link};
 use crate::components::display::{Tone, badge, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::keyed;
@@ -47,7 +47,7 @@ fn row((alert, current): &Entry, session: Session, to_silence: RwSignal<Option<A
     let (tone, state) =
         if alert.silence.is_some() { (Tone::Quiet, "Silenced") } else { severity_label(alert.finding.severity) };
     let finding = current.as_ref().map_or(&alert.finding, |status| &status.finding);
-    let (heading, evidence) = (title(&alert.finding), finding.evidence.clone());
+    let (heading, evidence) = (alert.finding.heading(), finding_text(finding));
     let cluster = cluster_cell(alert.cluster.as_ref(), &alert.cluster_name).view();
     let started = time::ago(alert.started_at);
 
@@ -60,7 +60,7 @@ fn row((alert, current): &Entry, session: Session, to_silence: RwSignal<Option<A
             {badge(tone, state.to_owned())}
             <div class="finding-text">
                 <p class="note-title">{heading}</p>
-                <p class="finding-evidence">{evidence}</p>
+                <div class="finding-evidence">{evidence}</div>
                 <p class="muted">{cluster}" · started "{started}</p>
             </div>
             <div class="finding-actions">{fix}{silence}{manual}</div>

@@ -3,7 +3,6 @@
 use super::{cluster_cell, matches, severity_label};
 use crate::clock::Clock;
 use crate::components::RequestTask;
-use crate::components::clusters::findings::title;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, titled_panel};
 use crate::components::forms::{Field, Select, dialog_buttons, form, select_options};
 use crate::components::layout::{Dialog, dialog_open_signal};
@@ -61,7 +60,7 @@ fn row(silence: &Silence, session: Session) -> Row {
     let may_end = session.can_in(silence.cluster.as_ref(), Action::ConfigureClusters);
     let cells = vec![
         cluster_cell(silence.cluster.as_ref(), &silence.cluster_name),
-        Cell::Text(title(&silence.finding())),
+        Cell::Text(silence.finding().heading()),
         Cell::Text(severity_label(silence.severity).1.into()),
         Cell::Text(silence.reason.clone()),
         Cell::Text(silence.actor.clone()),
@@ -94,7 +93,7 @@ fn silence_form(selected: RwSignal<Option<Alert>>, open: RwSignal<bool>) -> AnyV
         let owner = if alert.cluster.is_some() { alert.cluster_name.as_str() } else { "the console" };
         format!(
             "Silence “{}” for {owner}. You still get an alert if the problem becomes more severe.",
-            title(&alert.finding)
+            alert.finding.heading()
         )
     });
     let fields = view! {

@@ -4,7 +4,7 @@ pub(super) mod thresholds;
 
 use super::capabilities::Capabilities;
 use crate::components::clusters::findings::{
-    banner_row, details_link, fix_link, reload_on_findings_change, status_label, title,
+    banner_row, details_link, finding_text, fix_link, reload_on_findings_change, status_label,
 };
 use crate::components::display::panel_head;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
@@ -81,19 +81,6 @@ fn fold_button(
     view! { {move || (count.get() > 0).then(button)} }.into_any()
 }
 
-/// Returns troubleshooting advice for a finding, to try before running any operation that fixes it.
-fn troubleshooting_hint(code: FindingCode) -> Option<&'static str> {
-    use FindingCode as C;
-    Some(match code {
-        C::NoQuorum => "If you can, bring the failed members back online: no data is lost.",
-        C::Unreachable => "The cluster may still serve clients. Check the credentials under Actions → Connection.",
-        C::FrequentElections => "Slow disks, packet loss and CPU starvation are the usual causes.",
-        C::SlowFsync | C::SlowCommit => "Check the disk for other load. etcd works best on a dedicated SSD.",
-        C::LowDisk => "Free space on the host. etcd stops when its disk is full.",
-        _ => return None,
-    })
-}
-
 impl Findings {
     /// Provides the findings as page context, starting with `initial`, and keeps them current.
     pub(super) fn provide(id: &ClusterId, initial: Vec<FindingStatus>, tasks: RwSignal<Vec<HostTask>>) {
@@ -125,10 +112,7 @@ impl Findings {
     /// Renders a finding. Its first button gets `variant`.
     pub(super) fn row(self, status: &FindingStatus, variant: ButtonVariant) -> AnyView {
         let (finding, (tone, state)) = (&status.finding, status_label(status));
-        let has_known_cause =
-            finding.cause.is_some() && finding.fix.as_deref() != Some(OperationKind::RescueCluster.name());
-        let hint = troubleshooting_hint(finding.code).filter(|_| !has_known_cause).unwrap_or_default();
-        let heading = view! { <span>{title(finding)}</span>" "<small>{state}</small> }.boxed();
+        let heading = view! { <span>{finding.heading()}</span>" "<small>{state}</small> }.boxed();
 
         let (owned, path) = (status.clone(), leptos_router::hooks::use_location().pathname);
         let steps = move || {
@@ -148,7 +132,7 @@ impl Findings {
         buttons.extend(self.dismiss_button(status));
         buttons.extend(self.accept_loss_button(finding));
         buttons.push(manual_link(finding.code.manual_section()));
-        banner_row(memo(move || tone), heading, format!("{} {hint}", finding.evidence), buttons)
+        banner_row(memo(move || tone), heading, finding_text(finding), buttons)
     }
 
     /// The link to the operation that fixes a finding, or the reason why that operation cannot run.
