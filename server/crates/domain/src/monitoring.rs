@@ -1,6 +1,7 @@
 //! Diagnosis, findings, alerts and metric history.
 
 pub mod activity;
+pub mod changes;
 pub mod diagnosis;
 pub mod figures;
 pub mod findings;

@@ -19,6 +19,7 @@ pub use inspection::{
     UNKNOWN_PROCESS, UnitFailure,
 };
 pub use log::{LIFECYCLE_PATTERN, LogLine, crashes, exit_reason, fatal_line, reports_damaged_database};
+pub(crate) use log::{is_fatal_text, split_line};
 pub use network::{LinkFault, LinkLayer, link_cause};
 pub use rules::{ExpectedMemberState, causes, pending_settings};
 pub use trial::Trial;

@@ -66,10 +66,13 @@ pub fn fatal_line(log: &[LogLine]) -> Option<String> {
         starts += usize::from(line.starts_with("Starting ") || line.starts_with("Started "));
         starts < 2 && !line.contains("ready to serve client requests")
     });
-    let is_fatal = |(level, text): &(String, String)| {
-        matches!(level.as_str(), "fatal" | "panic") || FATAL_PHRASES.iter().any(|phrase| text.contains(phrase))
-    };
+    let is_fatal =
+        |(level, text): &(String, String)| matches!(level.as_str(), "fatal" | "panic") || is_fatal_text(text);
     recent.map(parse_line).find(is_fatal).map(|(_, text)| text)
+}
+
+pub(crate) fn is_fatal_text(text: &str) -> bool {
+    FATAL_PHRASES.iter().any(|phrase| text.contains(phrase))
 }
 
 /// The error in the complete output of an etcd that has exited.
@@ -144,6 +147,13 @@ pub(super) fn reports_damaged_data(line: &str) -> bool {
 
 /// The level of a line, and its message with the `error` field.
 fn parse_line(line: &LogLine) -> (String, String) {
+    let (level, message, error) = split_line(line);
+    let text = if error.is_empty() { message } else { format!("{message}: {error}") };
+    (level, text.chars().take(MAX_QUOTE_CHARS).collect())
+}
+
+/// The level, the message and the `error` field of a line.
+pub(crate) fn split_line(line: &LogLine) -> (String, String, String) {
     // The console format has a time, a level, a caller, a message and JSON fields.
     let columns: Vec<&str> = line.text.splitn(5, '\t').collect();
     let json: Value = serde_json::from_str(columns.last().unwrap_or(&"")).unwrap_or_default();
@@ -161,6 +171,6 @@ fn parse_line(line: &LogLine) -> (String, String) {
         _ => ("", line.text.as_str()),
     };
 
-    let text = json["error"].as_str().map_or_else(|| message.to_owned(), |error| format!("{message}: {error}"));
-    (level.to_owned(), text.trim().chars().take(MAX_QUOTE_CHARS).collect())
+    let quote = |text: &str| text.trim().chars().take(MAX_QUOTE_CHARS).collect();
+    (level.to_owned(), quote(message), quote(json["error"].as_str().unwrap_or_default()))
 }
