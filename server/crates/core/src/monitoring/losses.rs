@@ -66,7 +66,7 @@ impl Monitoring {
             return Err(CoreError::conflict(format!("{} has no finding {}{subject}", view.name, code.name())));
         }
 
-        let detail = findings.iter().map(|finding| format!("{}. {}", finding.title(), finding.evidence));
+        let detail = findings.iter().map(|finding| format!("{}. {}", finding.title(), finding.summary()));
         let draft = AuditDraft::by(permit.actor(), "cluster.accept_loss", &view.name);
         self.backups.accept_losses(&view.id, &findings, draft.detail(&Vec::from_iter(detail).join(" "))).await?;
         self.refresh().await?;

@@ -5,6 +5,7 @@
 
 mod exit;
 mod failure;
+mod guesses;
 mod input;
 mod inspection;
 mod log;
@@ -27,6 +28,7 @@ pub use trial::Trial;
 use crate::clusters::config::Settings;
 use crate::etcd::settings::value::duration_nanos;
 use crate::etcd::version::Version;
+use crate::monitoring::changes::Differences;
 use crate::monitoring::findings::Severity;
 use crate::{HostId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -213,6 +215,8 @@ pub struct MemberDiagnosis {
     /// The input that led to `causes`.
     #[serde(skip)]
     pub input: Option<Box<MemberInput>>,
+    #[serde(skip)]
+    pub differences: Differences,
 }
 
 /// The settings that a finding can propose to change.

@@ -6,6 +6,7 @@ mod causes;
 mod console;
 mod console_disk;
 mod culprits;
+mod differences;
 mod evidence;
 mod expiry;
 mod explanations;

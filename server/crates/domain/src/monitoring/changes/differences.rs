@@ -142,7 +142,7 @@ impl Differences {
         for (topic, name, theirs, ours) in compare(&all[0], &own.facts) {
             // A fact on which healthy peers disagree belongs to the host.
             let is_shared = all.iter().all(|facts| are_same(facts.get(&topic).and_then(|all| all.get(name)), theirs));
-            let is_local = name == BOOT_ID || name.starts_with("the content of") || name.starts_with("the serial");
+            let is_local = name == BOOT_ID || name.starts_with("the content of") || name.starts_with("the validity");
             let is_known = self.facts.iter().any(|known| known.topic == topic && known.name == *name);
             if is_shared && !is_local && !is_known {
                 self.facts.push(Difference::new(topic, name, theirs, ours, DIFFERS_FROM_PEERS));
@@ -174,7 +174,7 @@ impl Differences {
 fn says_more(a: &Difference, b: &Difference) -> bool {
     match (a.topic, b.topic) {
         (Topic::Environment | Topic::Systemd, Topic::Process) => a.name == b.name && !a.is_pending,
-        (Topic::Certificates, Topic::Files) => a.file == b.file && b.name.starts_with("the content of"),
+        (Topic::Certificates, Topic::Files) => b.name.starts_with("the content of"),
         _ => false,
     }
 }

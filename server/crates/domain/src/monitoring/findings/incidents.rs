@@ -24,6 +24,12 @@ fn precision(finding: &Finding) -> u8 {
     }
 }
 
+/// Alerts are stored and sent to readers without a role.
+fn without_values(mut alert: Alert) -> Alert {
+    alert.finding.hide_values();
+    alert
+}
+
 /// Starts a delay if necessary, and returns its milliseconds. It starts again if the clock was set back.
 fn elapsed(start: &mut Option<Timestamp>, now: Timestamp) -> u64 {
     let since = start.unwrap_or(now).min(now);
@@ -89,7 +95,7 @@ impl Incidents {
                 return incident.alert.is_some();
             }
             match status {
-                Some(status) => changes.extend(incident.observe(status, labels, now)),
+                Some(status) => changes.extend(incident.observe(status, labels, now).map(without_values)),
                 None if incident.record_absence_and_check_resolved(now) => {
                     let Some(alert) = &incident.alert else { return false };
                     changes.push(Alert { resolved_at: Some(now), ..alert.clone() });

@@ -79,7 +79,8 @@ impl Finding {
 
     /// The number of details that a page shows without a click.
     pub fn open_details(&self) -> usize {
-        if self.cause.is_some_and(CauseKind::is_guess) { self.details.len().min(3) } else { 0 }
+        let has_differences = self.details.first().is_some_and(|first| !first.topic.is_empty());
+        if self.cause.map_or(has_differences, CauseKind::is_guess) { self.details.len().min(3) } else { 0 }
     }
 
     /// The title without the ID of an operation, which means nothing to a reader.
@@ -137,10 +138,11 @@ impl Finding {
 
     /// Moves the later sentences of a long summary to the evidence.
     pub(super) fn shorten(&mut self) {
+        let position = self.open_details();
         while self.summary().split(' ').count() > MAX_SUMMARY_WORDS
             && let Some(text) = pop_sentence(&mut self.advice).or_else(|| pop_sentence(&mut self.problem))
         {
-            self.details.insert(0, Detail { text, ..Detail::default() });
+            self.details.insert(position, Detail { text, ..Detail::default() });
         }
         self.derive_evidence();
     }

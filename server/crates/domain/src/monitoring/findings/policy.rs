@@ -41,10 +41,12 @@ pub struct Policy {
     pub is_dismissible: bool,
     /// The cluster lacks something that its record has. The finding lasts until that is repaired or accepted.
     pub is_loss: bool,
+    /// A member or the cluster fails, so the evidence shows what has changed.
+    pub is_failure: bool,
 }
 
 pub(super) const POLLS: Policy = from(Input::Polls);
-pub(super) const OUTAGE: Policy = from(Input::Availability);
+pub(super) const OUTAGE: Policy = from(Input::Availability).failure();
 pub(super) const LOSS: Policy = Policy { is_loss: true, ..POLLS };
 pub(super) const ACTIVITY: Policy = from(Input::Activity).planned();
 
@@ -62,6 +64,7 @@ pub(super) const fn from(input: Input) -> Policy {
         is_hazard: false,
         is_dismissible: false,
         is_loss: false,
+        is_failure: false,
     }
 }
 
@@ -96,6 +99,10 @@ impl Policy {
 
     pub(super) const fn hazard(self) -> Self {
         Self { is_hazard: true, ..self }
+    }
+
+    pub(super) const fn failure(self) -> Self {
+        Self { is_failure: true, ..self }
     }
 
     pub(super) const fn dismissible(self) -> Self {

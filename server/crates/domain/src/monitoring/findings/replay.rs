@@ -9,6 +9,7 @@ use crate::clusters::expected::Losses;
 use crate::hosts::task::HostTask;
 use crate::keys::Key;
 use crate::monitoring::activity::{Activity, LinkQuality, MemberActivity};
+use crate::monitoring::changes::Differences;
 use crate::monitoring::diagnosis::{Diagnosis, MemberInput, Remedy, Tuning};
 use crate::monitoring::history::RecentMetrics;
 use crate::operations::{OperationKind, OperationSummary};
@@ -26,6 +27,8 @@ pub struct RuleInput {
     diagnosis: Option<Diagnosis>,
     /// The parts of each member's diagnosis that its JSON omits.
     hosts: Vec<(Option<MemberInput>, Option<Tuning>)>,
+    #[serde(default)]
+    differences: Vec<Differences>,
     console_remedy: Option<Remedy>,
     investigation: Investigation,
     activity: Vec<(MemberActivity, Vec<LinkQuality>)>,
@@ -50,6 +53,7 @@ impl RuleInput {
             backups: observed.backups.cloned(),
             inspection: observed.inspection.cloned(),
             diagnosis: observed.diagnosis.cloned(),
+            differences: hosts.clone().map(|host| host.differences.clone()).collect(),
             hosts: hosts.map(|host| (host.input.as_deref().map(MemberInput::redacted), host.tuning)).collect(),
             console_remedy: observed.diagnosis.and_then(|diagnosis| Some(diagnosis.console.as_ref()?.remedy.clone())),
             investigation: observed.investigation.clone(),
@@ -92,6 +96,7 @@ impl RuleInput {
             for (member, (input, tuning)) in diagnosis.members.iter_mut().zip(self.hosts) {
                 (member.causes, member.tuning) = (input.map(|input| input.causes()).unwrap_or_default(), tuning);
             }
+            diagnosis.members.iter_mut().zip(self.differences).for_each(|(member, all)| member.set_differences(all));
             diagnosis.console.iter_mut().zip(self.console_remedy).for_each(|(cause, remedy)| cause.remedy = remedy);
         }
 

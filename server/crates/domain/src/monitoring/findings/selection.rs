@@ -4,7 +4,7 @@
 mod intent;
 
 use super::rules::member_name;
-use super::{ClusterObservation, Evaluation, Finding, FindingCode as Code, Input, explanations};
+use super::{ClusterObservation, Evaluation, Finding, FindingCode as Code, Input, differences, explanations};
 use crate::clusters::MemberView;
 use crate::clusters::verdict::VerdictState;
 use crate::monitoring::diagnosis::CauseKind;
@@ -33,6 +33,7 @@ pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>
     withhold_unsafe_replacements(&mut findings, observed);
     for finding in &mut findings {
         intent::withhold_destructive_fix(finding, observed);
+        differences::add(finding, observed);
         finding.shorten();
     }
 

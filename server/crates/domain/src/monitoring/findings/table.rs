@@ -58,20 +58,20 @@ findings! {
         OUTAGE.part_of(C::NoQuorum).delays(10, 3),
         ["The console cannot reach a quorum", "Critical", "As for `no_quorum`"];
     DataLost = "data_lost", "Data lost", "losses#lost-data",
-        LOSS.hazard().escalates().delays(0, 10),
+        LOSS.hazard().escalates().failure().delays(0, 10),
         ["The cluster has started over without its data, or with older data", "Critical", "`restore_in_place`"];
     KeysDeleted = "keys_deleted", "Most keys deleted", "losses#deleted-keys",
         LOSS.hazard().part_of(C::DataLost).delays(0, 10),
         ["Four fifths of at least 100 keys without a lease were deleted within ten minutes",
          "Critical", "`undo_changes` or `restore_in_place`"];
     Corrupt = "corrupt", "CORRUPT alarm", "maintenance#repair-corruption",
-        POLLS.delays(3, 3),
+        POLLS.failure().delays(3, 3),
         ["etcd has raised the `CORRUPT` alarm", "Critical", "`repair_corruption`"];
     DataDivergence = "data_divergence", "Members' data differs", "maintenance#repair-corruption",
-        from(Comparison).hazard().explains(&[C::Corrupt]).delays(3, 3),
+        from(Comparison).hazard().explains(&[C::Corrupt]).failure().delays(3, 3),
         ["Members have [different data](maintenance.md#check-consistency)", "Critical", "`repair_corruption`"];
     NoSpace = "no_space", "NOSPACE alarm", "maintenance#reclaim-space",
-        POLLS.delays(3, 3),
+        POLLS.failure().delays(3, 3),
         ["etcd has raised the `NOSPACE` alarm", "Critical", "`reclaim_space`"];
     SplitBrain = "split_brain", "Split brain", "disaster-recovery#split-brain",
         from(Backups).always_alerts().delays(3, 3),
@@ -81,7 +81,7 @@ findings! {
         POLLS.always_alerts().delays(3, 3),
         ["A host that quorum recovery excluded may still run etcd", "Critical", "`finish_removal`"];
     SplitCluster = "split_cluster", "Member serves another cluster", "troubleshooting#etcd-runs-but-the-member-does-not-join",
-        POLLS.planned().hazard().part_of(C::MemberDown).delays(3, 10),
+        POLLS.planned().hazard().part_of(C::MemberDown).failure().delays(3, 10),
         ["The endpoint of a member or a former member serves another cluster",
          "Critical", "`replace_member`; instructions for a former member"];
     ClonedMember = "cloned_member", "Member runs twice", "troubleshooting#etcd-runs-but-the-member-does-not-join",
@@ -93,16 +93,16 @@ findings! {
         ["A working member would harm the cluster, or not come back, at its next restart or boot",
          "Critical; warning for a disabled unit", "`repair_drift`, or instructions"];
     LoginFailed = "login_failed", "Login to etcd failed", "troubleshooting#clients-get-errors",
-        from(Diagnosis).planned().hazard().delays(3, 10),
+        from(Diagnosis).planned().hazard().failure().delays(3, 10),
         ["etcd rejects the console's user or password", "Critical", ""];
     // The delay is longer than a restart, and than the interval between host failures in one power outage.
     MemberDown = "member_down", "Member down", "troubleshooting",
-        POLLS.planned().escalates().delays(20, 10),
+        POLLS.planned().escalates().failure().delays(20, 10),
         ["A member is silent or has no leader",
          "Warning; critical with `force-new-cluster`", "By cause. If it is [lost](#verdicts): `replace_member`, or `remove_member` for a learner"];
     // If the member fails, `member_down` fires before this alert resolves.
     MemberUnreachable = "member_unreachable", "Member unreachable from the console", "monitoring#verdicts",
-        POLLS.planned().hidden_by(&[C::Unreachable]).delays(15, 30),
+        POLLS.planned().hidden_by(&[C::Unreachable]).failure().delays(15, 30),
         ["A member works according to its peers, but the console cannot reach it",
          "Warning", "Check the console's route"];
     // The record has already waited for the loss to last.
@@ -114,18 +114,18 @@ findings! {
         LOSS.delays(3, 10),
         ["A member works without the volume that held its data", "Warning", "[Mount the disk](losses.md#missing-disk)"];
     PatroniLeaderLost = "patroni_leader_lost", "Patroni has no leader", "losses#patroni-without-a-leader",
-        LOSS.hidden_by(&[C::NoQuorum, C::Unreachable]).delays(15, 10),
+        LOSS.hidden_by(&[C::NoQuorum, C::Unreachable]).failure().delays(15, 10),
         ["A known Patroni cluster has had no leader key for a minute, and is not paused", "Warning", "Check Patroni"];
     // Several samples have already confirmed the findings about activity.
     MemberFlapping = "member_flapping", "Member keeps crashing", "activity#findings",
-        ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberDown).delays(0, 60),
+        ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberDown).failure().delays(0, 60),
         ["etcd crashed twice in an hour, without a reboot", "Warning", "Correct the quoted error"];
     StalledHost = "stalled_host", "Host stalled", "activity#findings",
-        ACTIVITY.explains(UNAVAILABLE).delays(15, 120),
+        ACTIVITY.explains(UNAVAILABLE).failure().delays(15, 120),
         ["The host pauses, or etcd is suspended, throttled, swapped out or waiting for a CPU",
          "Warning", "Stop the named process, or check the hypervisor"];
     ConnectionLeak = "connection_leak", "Too many connections", "activity#findings",
-        ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberUnreachable).delays(15, 120),
+        ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberUnreachable).failure().delays(15, 120),
         ["One client holds 1,000 connections, or a member has 80% of those that its descriptor limit allows",
          "Warning", "Restart the client"];
     ExpensiveRequests = "expensive_requests", "Expensive requests", "activity#findings",
@@ -144,16 +144,16 @@ findings! {
         ACTIVITY.delays(15, 120),
         ["The cluster has 10,000 leases", "Warning", "Make the client reuse or revoke leases"];
     RejectedClients = "rejected_clients", "Clients rejected", "activity#findings",
-        ACTIVITY.dismissible().hidden_by(&[C::LoginFailed]).delays(15, 120),
+        ACTIVITY.dismissible().hidden_by(&[C::LoginFailed]).failure().delays(15, 120),
         ["Ten TLS errors from one address, or ten wrong passwords for one user, in a minute",
          "Warning", "Correct the client's certificate or password"];
     // The delay outlasts one scrape, so the failures of an outage that has just ended do not alert.
     RequestsFailing = "requests_failing", "Requests keep failing", "monitoring#failing-requests",
-        from(Metrics).planned().dismissible().hidden_by(&[C::NoSpace, C::Corrupt]).delays(75, 180),
+        from(Metrics).planned().dismissible().hidden_by(&[C::NoSpace, C::Corrupt]).failure().delays(75, 180),
         ["Requests of other clients have [failed](#failing-requests) with one gRPC code for three minutes",
          "Warning", "Correct the client or its role"];
     PeerLinkDown = "peer_link_down", "Peer link down", "troubleshooting#network-faults",
-        ACTIVITY.delays(15, 120),
+        ACTIVITY.failure().delays(15, 120),
         ["Two healthy members cannot reach each other",
          "Warning", "See [Network faults](troubleshooting.md#network-faults)"];
     CompactionDisabled = "compaction_disabled", "History is not compacted", "activity#findings",
@@ -171,7 +171,7 @@ findings! {
         from(Console).delays(3, 3),
         ["A host has been [locked for maintenance](reboots.md#alerts) for an hour", "Warning", "End the maintenance"];
     FrequentElections = "frequent_elections", "Frequent leader elections", "monitoring#findings",
-        from(Metrics).delays(15, 60),
+        from(Metrics).failure().delays(15, 60),
         ["4 elections in an hour, apart from those of operations, maintenance windows and reboots", "Warning", ""];
     QuotaUsage = "quota_usage", "Database near its quota", "maintenance#reclaim-space",
         from(Metrics).hidden_by(&[C::NoSpace]).delays(15, 60),
@@ -182,13 +182,13 @@ findings! {
         ["A data disk has less than 10% free, unless that is still 20 GiB and twice the database size",
          "Warning; critical below 256 MiB", "`clean_up`"];
     SlowFsync = "slow_fsync", "Slow WAL fsync", "monitoring#findings",
-        from(Metrics).planned().delays(300, 300),
+        from(Metrics).planned().failure().delays(300, 300),
         ["WAL fsync p99 above 500 ms", "Warning; critical above twice the threshold", ""];
     SlowCommit = "slow_commit", "Slow backend commit", "monitoring#findings",
-        from(Metrics).planned().delays(300, 300),
+        from(Metrics).planned().failure().delays(300, 300),
         ["Backend commit p99 above 250 ms", "Warning", ""];
     SlowPeers = "slow_peers", "Slow peer network", "monitoring#findings",
-        from(Metrics).planned().delays(300, 300),
+        from(Metrics).planned().failure().delays(300, 300),
         ["Peer round trip p99 above 150 ms", "Warning", ""];
     ClockOffset = "clock_offset", "Wrong clock", "monitoring#findings",
         from(Diagnosis).planned().dismissible().delays(600, 10),

@@ -1,0 +1,39 @@
+//! Withdraws a guess that the member's differences contradict.
+
+use super::{Cause, CauseKind, MemberDiagnosis, Remedy, Repair};
+use crate::monitoring::changes::{Difference, Differences};
+use crate::monitoring::findings::Severity;
+
+const REVERT: &str = "Check the changes in the evidence, and revert the one that is wrong";
+
+impl MemberDiagnosis {
+    /// The evidence of the cause that a rule has established, if there is one.
+    pub fn established_cause(&self) -> Option<String> {
+        self.blockers().find(|cause| !cause.kind.is_guess()).map(|cause| cause.evidence.clone())
+    }
+
+    pub fn set_differences(&mut self, differences: Differences) {
+        let suspects: Vec<&Difference> = differences.facts.iter().filter(|fact| fact.is_suspect()).collect();
+        let has_new_timeout = suspects.iter().any(|fact| fact.name.contains("Timeout"));
+        let has_rival = (!suspects.is_empty() && !has_new_timeout) || differences.earlier_cause.is_some();
+        let has_error = differences.messages.iter().any(|message| !message.is_commonplace);
+
+        // After a later change, only another start shows whether etcd still fails.
+        let has_failed_with_them = !suspects.is_empty()
+            && self.exit.is_none_or(|exit| !exit.deliberate && suspects.iter().all(|fact| fact.at <= Some(exit.at)))
+            && !self.input.as_ref().is_some_and(|input| input.inspection.next.as_ref().is_ok_and(|next| next.changed));
+
+        for cause in &mut self.causes {
+            let severity = match (cause.kind, &cause.remedy) {
+                (CauseKind::SlowStart, Remedy::Manual) if has_rival || has_error => cause.severity,
+                (CauseKind::SlowStart, Remedy::Repair(Repair::RemoveStartTimeout)) if has_rival => cause.severity,
+                (CauseKind::Unknown, Remedy::Start) if has_failed_with_them => Severity::Critical,
+                (CauseKind::Unknown, Remedy::Manual) if !suspects.is_empty() => cause.severity,
+                _ => continue,
+            };
+            let advice = if suspects.is_empty() { "Check its log" } else { REVERT };
+            *cause = Cause::manual(CauseKind::Unknown, cause.evidence.clone(), advice).with_severity(severity);
+        }
+        self.differences = differences;
+    }
+}

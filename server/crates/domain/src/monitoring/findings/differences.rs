@@ -1,0 +1,196 @@
+//! Turns the members' differences into the evidence of the findings that report a failure.
+
+use super::{ClusterObservation, Detail, Finding, FindingCode as Code};
+use crate::monitoring::changes::{Difference, Message, Reference, Topic};
+use crate::monitoring::diagnosis::MemberDiagnosis;
+use crate::plural::{join_with_and, pluralize_grouped};
+use crate::redaction::HIDDEN;
+use std::cmp::Reverse;
+
+const LOG: &str = "log";
+const MAX_LINES: usize = 10;
+const MAX_NAMES_PER_LINE: usize = 6;
+
+/// The ranks of messages, on the scale of [`Difference::rank`].
+const SEVERE: i32 = 100;
+const UNUSUAL: i32 = 85;
+const COMMONPLACE: i32 = 10;
+/// A member that works can still have the cause, such as a firewall rule.
+const OF_OTHER_MEMBER: i32 = -30;
+const MIN_RANK_OF_OTHER_MEMBER: i32 = 40;
+/// Keeps changes and messages from crowding each other out of the first lines.
+const REPEATED_KIND: i32 = -20;
+
+pub(super) fn add(finding: &mut Finding, observed: &ClusterObservation<'_>) {
+    let Some(diagnosis) = observed.diagnosis.filter(|_| finding.code.policy().is_failure) else { return };
+    let is_down = |member: &MemberDiagnosis| {
+        observed.view.members.iter().any(|seen| seen.name == member.member && !seen.is_healthy())
+    };
+    let is_affected = |member: &&MemberDiagnosis| match diagnosis.member(&finding.subject) {
+        Some(subject) => subject.member == member.member,
+        None => is_down(member) || !diagnosis.members.iter().any(is_down),
+    };
+    let (affected, others): (Vec<_>, Vec<_>) = diagnosis.members.iter().partition(is_affected);
+
+    let mut lines: Vec<(i32, Detail)> = affected.iter().flat_map(|member| ranked_lines(member)).collect();
+    // Another member that is down has its own finding.
+    let others = others.into_iter().filter(|other| !is_down(other) || finding.code != Code::MemberDown);
+    let of_others = others.flat_map(ranked_lines).map(|(rank, line)| (rank + OF_OTHER_MEMBER, line));
+    lines.extend(of_others.filter(|(rank, _)| *rank >= MIN_RANK_OF_OTHER_MEMBER));
+
+    insert(finding, in_order(lines));
+    for line in affected.iter().filter_map(|member| earlier_cause(member)).chain(coverage(&affected)) {
+        finding.add_detail(line);
+    }
+    finding.derive_evidence();
+}
+
+/// The best lines go before the other evidence, except for the error with which etcd has ended.
+fn insert(finding: &mut Finding, mut lines: Vec<(i32, Detail)>) {
+    lines.retain(|(_, line)| line.topic != LOG || !finding.evidence.contains(quoted_part(line)));
+    let leading = lines.iter().take_while(|(rank, _)| *rank > COMMONPLACE).count();
+    let mut lines = lines.into_iter().map(|(_, line)| line).take(MAX_LINES);
+
+    let has_error = finding.details.first().is_some_and(|first| !first.members.is_empty() && first.text.contains('“'));
+    let position = usize::from(has_error);
+    finding.details.splice(position..position, Vec::from_iter(lines.by_ref().take(leading)));
+    finding.details.extend(lines);
+}
+
+fn quoted_part(line: &Detail) -> &str {
+    line.text.split(['“', '”', '"']).nth(1).unwrap_or(&line.text)
+}
+
+/// Sorts the lines, and merges those that several members have.
+fn in_order(mut lines: Vec<(i32, Detail)>) -> Vec<(i32, Detail)> {
+    lines.sort_by_key(|(rank, line)| (Reverse(*rank), line.at.map(|at| if line.topic == LOG { at.0 } else { -at.0 })));
+    let mut merged: Vec<(i32, Detail)> = Vec::new();
+    for (rank, line) in lines {
+        let is_same = |known: &Detail| match line.topic == LOG {
+            true => known.topic == LOG && quoted_part(known) == quoted_part(&line),
+            false => (&known.topic, &known.text, &known.file) == (&line.topic, &line.text, &line.file),
+        };
+        match merged.iter_mut().find(|(_, known)| is_same(known)) {
+            Some((_, known)) => known.merge(line),
+            None => {
+                let repeats = merged.iter().any(|(_, known)| (known.topic == LOG) == (line.topic == LOG));
+                merged.push((if repeats { rank + REPEATED_KIND } else { rank }, line));
+            }
+        }
+    }
+    merged.sort_by_key(|(rank, _)| Reverse(*rank));
+    merged
+}
+
+fn ranked_lines(member: &MemberDiagnosis) -> Vec<(i32, Detail)> {
+    let differences = &member.differences;
+    let peer = match &differences.reference {
+        Reference::Peer(peer) => peer.as_str(),
+        _ => "",
+    };
+
+    let messages = differences.messages.iter().map(|message| message_line(&member.member, message));
+    Detail::of_differences(&member.member, &differences.facts, peer).into_iter().chain(messages).collect()
+}
+
+fn message_line(member: &str, message: &Message) -> (i32, Detail) {
+    let rank = match message {
+        Message { is_commonplace: true, .. } => COMMONPLACE,
+        Message { is_severe: true, .. } => SEVERE,
+        _ => UNUSUAL,
+    };
+    let text = format!("“{}” is new, {}", message.text, pluralize_grouped(message.count.into(), "time"));
+    let (topic, values, at) = (LOG.into(), message.error.clone(), Some(message.first_at));
+    (rank, Detail { topic, values, at, ..Detail::about(member, text) })
+}
+
+impl Detail {
+    /// One line with its rank for each topic and file. `peer` is the reference of the differences without a time.
+    pub fn of_differences(member: &str, differences: &[Difference], peer: &str) -> Vec<(i32, Self)> {
+        let key =
+            |fact: &Difference| (fact.topic, fact.file.clone(), fact.is_pending, fact.at.is_none(), fact.rank / 40);
+        let mut sorted: Vec<&Difference> = differences.iter().collect();
+        sorted.sort_by_key(|fact| (key(fact), Reverse(fact.rank)));
+
+        let line = |group: &[&Difference]| {
+            let (first, shown) = (group[0], &group[..group.len().min(MAX_NAMES_PER_LINE)]);
+            let mut text = Vec::from_iter(shown.iter().map(|fact| describe(fact, peer))).join(", ");
+            if group.len() > shown.len() {
+                text += &format!(", and {} more", group.len() - shown.len());
+            }
+            if first.is_pending {
+                text += ", from its next start";
+            }
+
+            let values = shown.iter().filter_map(|fact| describe_values(fact, peer, shown.len() > 1));
+            let (topic, values) = (first.topic.label().to_owned(), Vec::from_iter(values).join("; "));
+            let (file, at) = (first.file.clone(), group.iter().map(|fact| fact.at).max().flatten());
+            (first.rank, Self { topic, values, file, at, ..Self::about(member, text) })
+        };
+        sorted.chunk_by(|a, b| key(a) == key(b)).map(line).collect()
+    }
+
+    fn merge(&mut self, other: Self) {
+        if other.members.iter().all(|member| self.members.contains(member)) {
+            return;
+        }
+        if self.values != other.values && self.members.len() == 1 && !self.values.is_empty() {
+            self.values = format!("on {}: {}", self.members[0], self.values);
+        }
+        self.members.extend(other.members);
+        self.members.sort();
+        self.at = self.at.min(other.at);
+    }
+}
+
+fn describe(Difference { name, before, after, at, .. }: &Difference, peer: &str) -> String {
+    match (before, after) {
+        _ if at.is_none() => format!("{name} differs from {peer}"),
+        (None, _) => format!("{name} is new"),
+        (_, None) => format!("{name} is gone"),
+        _ => format!("{name} changed"),
+    }
+}
+
+fn describe_values(difference: &Difference, peer: &str, with_name: bool) -> Option<String> {
+    let (was, now) = if difference.at.is_none() { (format!("{peer} has"), "here") } else { ("was".into(), "now") };
+    let visible = |label: &str, value: &Option<String>| {
+        value.as_ref().filter(|value| !value.is_empty() && *value != HIDDEN).map(|value| format!("{label} {value}"))
+    };
+
+    let values = Vec::from_iter(visible(&was, &difference.before).into_iter().chain(visible(now, &difference.after)));
+    let name = if with_name { format!("{} ", difference.name) } else { String::new() };
+    (!values.is_empty()).then(|| format!("{name}{}", values.join(", ")))
+}
+
+fn earlier_cause(member: &MemberDiagnosis) -> Option<Detail> {
+    let (at, evidence) = member.differences.earlier_cause.as_ref()?;
+    Some(Detail {
+        at: Some(*at),
+        ..Detail::about(&member.member, format!("an earlier inspection found that {evidence}"))
+    })
+}
+
+/// What was compared without a difference, and what could not be read.
+fn coverage(members: &[&MemberDiagnosis]) -> Vec<Detail> {
+    let unread = members.iter().filter(|member| !member.differences.unread.is_empty()).map(|member| {
+        Detail::about(&member.member, format!("could not read the {}", join_with_and(&member.differences.unread)))
+    });
+    let mut lines: Vec<Detail> = unread.collect();
+
+    let compared = members.iter().map(|member| &member.differences).filter(|all| !all.unchanged.is_empty());
+    let compared: Vec<_> = compared.filter(|all| all.reference != Reference::None).collect();
+    let Some(first) = compared.first() else { return lines };
+
+    let is_unchanged = |topic: &&Topic| compared.iter().all(|all| all.unchanged.contains(topic));
+    let topics: Vec<String> = first.unchanged.iter().filter(is_unchanged).map(|topic| topic.label().into()).collect();
+    let opening = match &first.reference {
+        Reference::Past(at) => {
+            format!("Unchanged since the last healthy inspection, at {} UTC", &at.to_utc_text()[..16])
+        }
+        Reference::Peer(peer) => format!("Never seen healthy. The same as on {peer}"),
+        Reference::None => return lines,
+    };
+    lines.push(Detail { text: format!("{opening}: {}.", join_with_and(&topics)), ..Detail::default() });
+    lines
+}
