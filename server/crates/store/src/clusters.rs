@@ -5,6 +5,7 @@ mod baselines;
 pub(crate) mod events;
 mod expected;
 pub(crate) mod fleet;
+pub(crate) mod profiles;
 pub(crate) mod revision_samples;
 
 use crate::database::cells::{self, RowExt};

@@ -37,6 +37,7 @@ pub use backups::snapshots::SnapshotFilter;
 pub use backups::vaults::{VAULT_IDENTITY_PURPOSE, VAULT_SECRET_PURPOSE, VaultRow};
 pub use clusters::events::NewClusterEvent;
 pub use clusters::fleet::BackupStatusRows;
+pub use clusters::profiles::OperationSpan;
 pub use clusters::revision_samples::{REVISION_DOWNSAMPLE_AFTER_DAYS, REVISION_SAMPLE_RETENTION_DAYS};
 pub use database::backup::{BackupStamp, DatabaseBackup};
 pub use database::data_dir::{DATABASE_FILE, DataDirLock, KEY_FILE};

@@ -129,6 +129,12 @@ impl Store {
         self.0.cipher.key_id()
     }
 
+    /// Identifies a text without revealing it, even to somebody who has the database and can guess. The part before
+    /// the colon changes with the master key.
+    pub fn fingerprint(&self, text: &str) -> String {
+        self.0.cipher.fingerprint(text)
+    }
+
     /// Deletes the files left by a key rotation. Once the database has been opened, the previous key is no longer
     /// needed.
     pub fn delete_old_key(&self) -> Result<()> {

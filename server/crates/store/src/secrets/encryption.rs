@@ -4,10 +4,11 @@
 use crate::{MasterKey, Result, StoreError};
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
+use hmac::{Hmac, Mac};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
-use zeroize::Zeroize;
+use zeroize::{Zeroize, Zeroizing};
 
 const SCHEME_VERSION: u8 = 1;
 const NONCE_BYTES: usize = 24;
@@ -32,8 +33,15 @@ pub(crate) struct EncryptedValue {
 
 pub(crate) struct Cipher {
     aead: XChaCha20Poly1305,
+    fingerprint_key: Zeroizing<[u8; 32]>,
     key_id: String,
     path: PathBuf,
+}
+
+fn keyed_hash(key: &[u8], text: &str) -> [u8; 32] {
+    // HMAC takes keys of any length.
+    let mac = <Hmac<Sha256> as Mac>::new_from_slice(key).map(|mac| mac.chain_update(text).finalize().into_bytes());
+    mac.map(Into::into).unwrap_or_default()
 }
 
 impl Cipher {
@@ -43,6 +51,7 @@ impl Cipher {
         hash.update(key.bytes());
         Self {
             aead: XChaCha20Poly1305::new(key.bytes().into()),
+            fingerprint_key: Zeroizing::new(keyed_hash(key.bytes(), "quorate fingerprint key")),
             key_id: hex::encode(&hash.finalize()[..8]),
             path: key.path().to_owned(),
         }
@@ -50,6 +59,10 @@ impl Cipher {
 
     pub(crate) fn key_id(&self) -> &str {
         &self.key_id
+    }
+
+    pub(crate) fn fingerprint(&self, text: &str) -> String {
+        format!("{}:{}", &self.key_id[..4], hex::encode(&keyed_hash(&*self.fingerprint_key, text)[..8]))
     }
 
     pub(crate) fn key_path(&self) -> &Path {
