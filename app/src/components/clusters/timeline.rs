@@ -115,6 +115,7 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
         K::MemberLost | K::MemberIsolated | K::AlarmRaised => Tone::Risk,
         K::MemberBack | K::MemberRejoined | K::AlarmCleared | K::QuorumBack => Tone::Ok,
         K::LeaderChanged | K::MemberAdded | K::MemberRemoved | K::MemberPromoted | K::RuleChanged => Tone::Info,
+        K::MemberChanged => Tone::Quiet,
     }
 }
 

@@ -2,6 +2,7 @@
 //! read its latest result.
 
 mod activity;
+mod changes;
 mod clones;
 mod comparison;
 mod console_disk;
@@ -33,7 +34,7 @@ use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
     Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings, Silence,
 };
-use quorate_domain::{Action, ClusterId, Problem, Rights};
+use quorate_domain::{Action, ClusterId, Problem, Rights, Scope};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -239,6 +240,9 @@ fn shown_to(rights: &Rights) -> impl Fn(&FindingStatus) -> FindingStatus {
     move |status| {
         let mut shown = status.clone();
         shown.finding.hide_keys(visible_keys(rights, status.cluster.as_ref()));
+        if status.cluster.clone().is_none_or(|id| !rights.allows(Action::CheckHosts, &Scope::Cluster(id))) {
+            shown.finding.hide_values();
+        }
         shown
     }
 }

@@ -358,6 +358,8 @@ pub enum ClusterEventKind {
     QuorumBack,
     /// The two-person rule was turned on or off.
     RuleChanged,
+    /// Something that a member runs with has changed, such as a setting, a certificate or a firewall rule.
+    MemberChanged,
 }
 
 /// A cluster event.

@@ -31,6 +31,12 @@ impl MemberClient {
         self.call_raw(DEADLINE, wire::auth_enabled).await
     }
 
+    /// Returns whether authentication is enabled, and [`Self::auth_revision`].
+    pub async fn auth_status(&self, deadline: Duration) -> Result<(bool, u64), EtcdError> {
+        let status = self.call_raw(deadline, wire::auth_status).await?;
+        Ok((status.enabled, status.revision))
+    }
+
     /// Returns a number that increases with each change to users and roles.
     pub async fn auth_revision(&self, deadline: Duration) -> Result<u64, EtcdError> {
         Ok(self.call_raw(deadline, wire::auth_status).await?.revision)

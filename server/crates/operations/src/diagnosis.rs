@@ -4,6 +4,7 @@ mod boot;
 mod data_users;
 mod links;
 mod probe;
+mod reading;
 #[cfg(test)]
 pub(crate) mod sample;
 mod stop_check;
@@ -11,6 +12,7 @@ mod trial;
 mod volumes;
 
 pub(crate) use probe::LOG_LINES;
+pub use reading::ReadingRequest;
 pub(crate) use trial::Trials;
 
 use crate::config::MemberConfig;
@@ -24,6 +26,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, 
 use quorate_domain::etcd::settings::default_compaction_mode;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::monitoring::changes::Reading;
 use quorate_domain::monitoring::diagnosis::{
     Cause, CauseKind, Data, Diagnosis, LogLine, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning,
     pending_settings,
@@ -31,6 +34,7 @@ use quorate_domain::monitoring::diagnosis::{
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
 use quorate_remote::{Host, JournalEntry};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -85,14 +89,16 @@ type HostResult = Result<(InspectedHost, MemberInspection), MemberDiagnosis>;
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    /// Finds the causes of the symptoms in `view`, and the members that would fail to restart.
+    /// Finds the causes of the symptoms in `view`, and the members that would fail to restart. Also returns what each
+    /// member runs with.
     pub async fn diagnose(
         &self,
         record: &ClusterRecord,
         view: &ClusterView,
         is_paused: bool,
         previous: Option<&Diagnosis>,
-    ) -> Diagnosis {
+        request: &ReadingRequest<'_>,
+    ) -> (Diagnosis, BTreeMap<String, Reading>) {
         let taken_at = self.environment.now();
         let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
         let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
@@ -104,12 +110,13 @@ impl Planner {
         let console =
             console.unwrap_or_else(|_| previous?.console.clone().filter(|cause| cause.kind == CauseKind::Login));
 
-        self.record_volumes(record, view, &members).await;
+        let (readings, ()) =
+            tokio::join!(self.readings(record, view, &members, request), self.record_volumes(record, view, &members));
 
         // The inputs of a healthy fleet would only take memory.
         let mut members: Vec<MemberDiagnosis> = members.into_iter().map(|member| member.diagnosis).collect();
         members.iter_mut().filter(|member| member.causes.is_empty()).for_each(|member| member.input = None);
-        Diagnosis { taken_at, members, console }
+        (Diagnosis { taken_at, members, console }, readings)
     }
 
     /// Adds the settings that wait for a restart to the members' configurations.

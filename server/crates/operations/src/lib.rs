@@ -53,6 +53,7 @@ mod zones;
 extern crate self as quorate_operations;
 
 pub use context::{EngineEvents, Planner};
+pub use diagnosis::ReadingRequest;
 pub use engine::Engine;
 pub use error::{CallError, OperationError, PlanError};
 pub use membership::is_host_of;

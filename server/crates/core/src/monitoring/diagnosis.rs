@@ -1,13 +1,15 @@
 //! Decides when the hosts of a cluster's members are inspected, and keeps the latest diagnosis.
 
-use super::Monitoring;
-use crate::error::CoreError;
+use super::{Monitoring, changes};
+use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use futures::{StreamExt, stream};
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
+use quorate_domain::monitoring::findings::{Finding, FindingCode};
 use quorate_domain::{ClusterId, MemberId, OperationId, Timestamp};
+use quorate_operations::ReadingRequest;
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -54,6 +56,8 @@ struct DiagnosisEntry {
     result: Option<Arc<Diagnosis>>,
     due: Option<Instant>,
     retry_delay: Duration,
+    /// The findings that report a failure although all members work.
+    failures: Vec<FindingCode>,
 }
 
 #[derive(Default)]
@@ -72,6 +76,19 @@ impl Diagnoses {
         {
             entry.due = Some(Instant::now());
         }
+    }
+
+    /// Schedules a diagnosis when a cluster begins to fail without a symptom, because a change may explain it.
+    pub fn mark_failures(&mut self, view: &ClusterView, findings: &[Finding]) {
+        let is_working = view.operation.is_none() && view.members.iter().all(MemberView::is_healthy);
+        let Some(entry) = self.0.get_mut(&view.id).filter(|_| is_working) else { return };
+
+        let failures =
+            Vec::from_iter(findings.iter().map(|finding| finding.code).filter(|code| code.policy().is_failure));
+        if failures.iter().any(|code| !entry.failures.contains(code)) {
+            entry.due = Some(Instant::now());
+        }
+        entry.failures = failures;
     }
 
     /// Resets the retry delay when a user views the cluster, because the user is probably repairing the failure.
@@ -119,6 +136,7 @@ impl Diagnoses {
             result: Some(diagnosis),
             due: should_repeat.then(|| Instant::now() + retry_delay),
             retry_delay,
+            failures: std::mem::take(&mut entry.failures),
         };
     }
 }
@@ -131,23 +149,45 @@ impl Monitoring {
 
     pub(super) async fn diagnose_due_clusters(&self) -> Result<(), CoreError> {
         let due = self.diagnoses().due_clusters(self.live()?.views());
-        let runs: Vec<_> = due.into_iter().map(|view| self.diagnose_cluster(view)).collect();
+        let runs: Vec<_> = due.into_iter().map(|view| self.diagnose_cluster(view, false)).collect();
         let results: Vec<_> = stream::iter(runs).buffer_unordered(MAX_CONCURRENT_DIAGNOSES).collect().await;
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    pub(super) async fn diagnose_cluster(&self, view: Arc<ClusterView>) -> Result<Option<Arc<Diagnosis>>, CoreError> {
+    /// A user who asks for a diagnosis may just have changed something, so `is_requested` reads all facts.
+    pub(super) async fn diagnose_cluster(
+        &self,
+        view: Arc<ClusterView>,
+        is_requested: bool,
+    ) -> Result<Option<Arc<Diagnosis>>, CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(None) };
         self.update_recorded_version(&view, &record).await?;
         let is_paused = match &view.operation {
             Some(id) => self.operations.operation_summary(id).await?.leaves_members_alone(),
             None => false,
         };
-        let previous = self.diagnoses().0.get(&view.id).and_then(|entry| entry.result.clone());
-        let diagnosis = Arc::new(
-            Box::pin(self.operations.engine()?.planner().diagnose(&record, &view, is_paused, previous.as_deref()))
-                .await,
-        );
+        let known = self.diagnoses().0.get(&view.id).map(|entry| (entry.result.clone(), !entry.failures.is_empty()));
+        let (previous, is_failing) = known.unwrap_or_default();
+
+        let request = ReadingRequest {
+            profiles: &changes::current(self.store.profiles(&record.id).await?, &record),
+            health: &|member| changes::health(&view, member, is_failing),
+            is_thorough: is_requested || previous.is_none(),
+            fingerprint: &|text| self.store.fingerprint(text),
+        };
+        let planner = self.operations.engine()?.planner();
+        let (mut diagnosis, readings) =
+            Box::pin(planner.diagnose(&record, &view, is_paused, previous.as_deref(), &request)).await;
+        // The causes are needed most when the console's own disk is full too.
+        if let Err(error) = self.compare_with_profiles(&record, &mut diagnosis, &readings, request.health).await {
+            tracing::warn!(
+                cluster = record.name,
+                error = chain(&error),
+                "cannot compare the members with their profiles"
+            );
+        }
+
+        let diagnosis = Arc::new(diagnosis);
         self.diagnoses().record(&view, diagnosis.clone(), self.now());
         Ok(Some(diagnosis))
     }
@@ -174,7 +214,7 @@ impl Monitoring {
         let id = permit.cluster()?;
         self.live()?.synchronize(id).await;
         let view = self.clusters.latest_view(id)?;
-        let (diagnosis, ()) = tokio::try_join!(self.diagnose_cluster(view.clone()), self.inspect(view, false))?;
+        let (diagnosis, ()) = tokio::try_join!(self.diagnose_cluster(view.clone(), true), self.inspect(view, false))?;
         self.refresh().await?;
         Ok(Arc::unwrap_or_clone(diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
     }

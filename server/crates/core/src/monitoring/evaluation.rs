@@ -187,6 +187,7 @@ impl Monitoring {
                 }
                 evaluate(observed)
             })?;
+            self.diagnoses().mark_failures(view, &evaluation.findings);
             evaluation.findings.extend(self.backups.continuous_findings(&view.id, self.backups.now()));
             evaluation.findings.extend(records.findings(&view.id, &settings.thresholds, now));
             evaluation.findings.extend(old_releases.clone().map(|old| Finding { severity: Severity::Advice, ..old }));

@@ -47,7 +47,8 @@ impl StepImpact {
             | K::MemberRemoved
             | K::AlarmRaised
             | K::AlarmCleared
-            | K::RuleChanged => false,
+            | K::RuleChanged
+            | K::MemberChanged => false,
         }
     }
 }

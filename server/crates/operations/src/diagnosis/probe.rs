@@ -10,7 +10,7 @@ use crate::error::CallError;
 use crate::restoring::settings;
 use crate::service::{self, ServiceStatus};
 use crate::survivor::{self, DataDirState};
-use output::ProbeOutput;
+pub(super) use output::ProbeOutput;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{SurvivorState, WalState};
 use quorate_domain::clusters::ClusterMemberRecord;
@@ -23,6 +23,7 @@ use quorate_domain::monitoring::diagnosis::{
 use quorate_domain::redaction::redact_setting;
 use quorate_remote::{Command, Host, JournalStart};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PROBE_SCRIPT: &str = concat!(include_str!("member.sh"), include_str!("probe.sh"));
@@ -67,6 +68,10 @@ pub(crate) struct RepairFacts {
     pub is_ready: bool,
     pub running: Option<RunningMember>,
     pub exit: Option<MemberExit>,
+    pub read_at: Timestamp,
+    /// The identity of etcd's process, and when it started.
+    pub process: Option<(String, Timestamp)>,
+    pub file_times: BTreeMap<String, Timestamp>,
 }
 
 /// Inspects a member. The log and the data are read only if the member is `down` or not running.
@@ -214,7 +219,13 @@ pub(super) async fn read(
 
     let running = pid.zip(inspection.running.as_ref()).zip(config.as_ref().ok());
     let clock_offset_millis = probe_output.clock_offset_millis(sent, received);
+    let in_console_time = |seconds: f64| Timestamp((seconds * 1000.0) as i64 - clock_offset_millis);
+    let paths = files.iter().map(|[_, path, _]| path).chain(config.iter().map(|config| &config.binary));
+    let file_times = paths.filter_map(|path| Some((path.clone(), in_console_time(probe_output.changed_at(path)?))));
     let facts = RepairFacts {
+        read_at: received,
+        process: probe_output.process_identity().zip(started.map(in_console_time)),
+        file_times: file_times.collect(),
         arch: Arch::from_uname(probe_output.get("machine")),
         tools: probe_output.all("tool").map(str::to_owned).collect(),
         selinux: probe_output.has("selinux"),
@@ -282,6 +293,12 @@ fn files(config: &MemberConfig) -> Vec<[String; 3]> {
 
 fn named_files(config: &MemberConfig) -> Vec<&str> {
     config.settings().iter().flat_map(|(name, value)| files_in(name, value)).collect()
+}
+
+/// The binary and the files that the settings name, as paths on the host.
+pub(super) fn opened_paths(config: &MemberConfig) -> Vec<String> {
+    let named = named_files(config).into_iter().filter_map(|path| config.host_path(path));
+    named.chain((!config.is_containerized()).then(|| config.outside_sandbox().binary)).collect()
 }
 
 fn running_member(

@@ -12,7 +12,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// PID 1 can spend some time in the initial RAM disk.
 const MAX_SECONDS_BEFORE_SYSTEMD: f64 = 60.0;
 
-pub(super) struct ProbeOutput(pub Vec<(String, String)>);
+pub(in crate::diagnosis) struct ProbeOutput(pub Vec<(String, String)>);
 
 impl ProbeOutput {
     pub fn parse(text: &str) -> Self {
@@ -41,6 +41,12 @@ impl ProbeOutput {
 
     pub fn uptime_seconds(&self) -> Option<f64> {
         self.process_age("starts")
+    }
+
+    /// A PID alone can repeat after a boot.
+    pub fn process_identity(&self) -> Option<String> {
+        let start_ticks = self.get("starts").lines().next()?.rsplit_once(") ")?.1.split(' ').nth(19)?;
+        Some(format!("{}:{start_ticks}", self.get("pid")))
     }
 
     /// Whether the clock was set since the boot, so that file times cannot be compared with etcd's start.

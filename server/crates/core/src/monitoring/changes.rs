@@ -1,0 +1,137 @@
+//! Updates the members' profiles from an inspection, and records their changes in the timeline.
+
+use super::Monitoring;
+use crate::error::CoreError;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterEventKind, ClusterRecord, ClusterView, MemberView};
+use quorate_domain::monitoring::changes::{Change, Difference, Health, Profile, Reading};
+use quorate_domain::monitoring::diagnosis::Diagnosis;
+use quorate_domain::monitoring::findings::Detail;
+use quorate_domain::operations::OperationKind as Kind;
+use quorate_domain::{OperationId, Timestamp};
+use quorate_store::{NewClusterEvent, OperationSpan};
+use std::collections::BTreeMap;
+
+/// The times of files come from the hosts' clocks.
+const SLACK_MILLIS: i64 = 1000;
+
+type Profiles = BTreeMap<String, Profile>;
+
+pub(super) fn health(view: &ClusterView, member: &str, is_failing: bool) -> Health {
+    if !view.members.iter().any(|seen| seen.name == member && seen.is_healthy()) {
+        Health::Down
+    } else if view.operation.is_some() || !view.members.iter().all(MemberView::is_healthy) {
+        Health::Disturbed
+    } else if is_failing {
+        Health::Failing
+    } else {
+        Health::Well
+    }
+}
+
+/// Drops the profiles of members that have left or moved.
+pub(super) fn current(mut profiles: Profiles, record: &ClusterRecord) -> Profiles {
+    profiles.retain(|name, profile| record.members.iter().any(|m| m.name == *name && m.host == profile.host));
+    profiles
+}
+
+fn author(change: &Change, operations: &[OperationSpan]) -> Option<OperationId> {
+    let changes_hosts = |kind: Kind| {
+        !kind.properties().changes_keys && !matches!(kind, Kind::Defragment | Kind::MoveLeader | Kind::ReclaimSpace)
+    };
+    let overlaps = |operation: &&OperationSpan| {
+        operation.start <= change.at.plus_millis(SLACK_MILLIS)
+            && operation.end.is_none_or(|end| change.not_before <= end.plus_millis(SLACK_MILLIS))
+    };
+    let operation = operations.iter().filter(|operation| operation.kind.is_some_and(changes_hosts)).find(overlaps);
+    operation.map(|operation| operation.id.clone())
+}
+
+/// One line without values for each author, topic and file. Members with the same change share it.
+fn event_lines(changes: &[(String, Vec<Change>)], operations: &[OperationSpan]) -> Vec<(Option<OperationId>, Detail)> {
+    let mut lines: Vec<(Option<OperationId>, Detail)> = Vec::new();
+    for (member, changes) in changes {
+        let mut by_author: BTreeMap<Option<OperationId>, Vec<Difference>> = BTreeMap::new();
+        changes.iter().for_each(|change| by_author.entry(author(change, operations)).or_default().push(change.into()));
+
+        for (author, differences) in by_author {
+            for (_, line) in Detail::of_differences(member, &differences, "") {
+                let is_same =
+                    |known: &Detail| (&known.topic, &known.text, &known.file) == (&line.topic, &line.text, &line.file);
+                match lines.iter_mut().find(|(other, known)| *other == author && is_same(known)) {
+                    Some((_, known)) => known.members.push(member.clone()),
+                    None => lines.push((author.clone(), Detail { values: String::new(), ..line })),
+                }
+            }
+        }
+    }
+    lines
+}
+
+#[quorate_macros::boxed_futures]
+impl Monitoring {
+    /// Gives each member of `diagnosis` its differences.
+    pub(super) async fn compare_with_profiles(
+        &self,
+        record: &ClusterRecord,
+        diagnosis: &mut Diagnosis,
+        readings: &BTreeMap<String, Reading>,
+        health: &(dyn Fn(&str) -> Health + Sync),
+    ) -> Result<(), CoreError> {
+        let profiles = match readings.is_empty() {
+            true => current(self.store.profiles(&record.id).await?, record),
+            false => self.update_profiles(record, readings, health).await?,
+        };
+
+        let read = record.members.iter().filter_map(|member| Some((member, readings.get(&member.name)?)));
+        let (down, peers): (Vec<_>, Vec<_>) = read.partition(|(member, _)| health(&member.name) == Health::Down);
+        for member in &mut diagnosis.members {
+            let Some(profile) = profiles.get(&member.member) else { continue };
+            let mut differences = profile.differences(readings.get(&member.member), self.now());
+            if let Some(own) = down.iter().find(|(record, _)| record.name == member.member) {
+                differences = differences.against_peers(*own, &peers);
+            }
+            member.set_differences(differences);
+        }
+        Ok(())
+    }
+
+    async fn update_profiles(
+        &self,
+        record: &ClusterRecord,
+        readings: &BTreeMap<String, Reading>,
+        health: &(dyn Fn(&str) -> Health + Sync),
+    ) -> Result<Profiles, CoreError> {
+        let now = self.now();
+        let mut tx = self.store.begin().await?;
+        let mut profiles = current(tx.profiles(&record.id).await?, record);
+
+        let mut changes = Vec::new();
+        for member in &record.members {
+            let Some(reading) = readings.get(&member.name) else { continue };
+            let profile = profiles.entry(member.name.clone()).or_default();
+            // Inspections can overtake each other.
+            if profile.read_at <= reading.at || profile.read_at > now {
+                profile.host.clone_from(&member.host);
+                changes.push((member.name.clone(), profile.update(reading, health(&member.name))));
+            }
+        }
+        tx.set_profiles(&record.id, &profiles).await?;
+
+        let earliest: Option<Timestamp> = changes.iter().flat_map(|(_, all)| all).map(|change| change.not_before).min();
+        let operations = match earliest {
+            Some(since) => self.store.operation_spans(&record.id, since.plus_millis(-SLACK_MILLIS)).await?,
+            None => Vec::new(),
+        };
+        let mut events = Vec::new();
+        for (operation, line) in event_lines(&changes, &operations) {
+            let (cluster, kind) = (record.id.clone(), ClusterEventKind::MemberChanged);
+            let event = NewClusterEvent { cluster, at: now, kind, text: line.line(), operation };
+            events.push(tx.insert_cluster_event(&event).await?);
+        }
+        tx.commit().await?;
+
+        events.into_iter().for_each(|event| self.publish(LiveMessage::ClusterEvent { event }));
+        Ok(profiles)
+    }
+}

@@ -1,0 +1,57 @@
+//! The directives and variables in a member's files, by name. Values are complete, and can contain secrets.
+
+use super::{ConfigFile, FileRole, MemberConfig, env_file, resolve, unit};
+use std::collections::BTreeMap;
+
+/// A value and its file, by name.
+pub(crate) type Assignments = BTreeMap<String, (String, String)>;
+
+/// The directives and the variables of systemd's files, which are in load order.
+#[derive(Default)]
+pub(crate) struct Directives {
+    pub directives: Assignments,
+    pub variables: Assignments,
+}
+
+impl Directives {
+    pub fn add_unit_file(&mut self, path: &str, text: &str) {
+        let sections = ["[Unit]", "[Service]", "[Container]", "[Manager]"].into_iter();
+        for directive in sections.flat_map(|section| unit::section_directives(text, section)) {
+            if matches!(directive.key.as_str(), "Environment" | "DefaultEnvironment") {
+                let words = directive.words();
+                let assignments = words.iter().filter_map(|word| word.text.split_once('='));
+                assignments.for_each(|(name, value)| self.add_variable(name, value, path));
+                continue;
+            }
+
+            // Some directives are lists. For the others, the last word is the one that counts.
+            let (values, file) = self.directives.entry(directive.key.clone()).or_default();
+            let value = directive.value();
+            *values = if value.is_empty() { value } else { format!("{values} {value}").trim().to_owned() };
+            path.clone_into(file);
+        }
+    }
+
+    pub fn add_variable(&mut self, name: &str, value: &str, path: &str) {
+        // A malformed line can have a part of a password before its `=`.
+        if name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && !resolve::is_setting(name) {
+            self.variables.insert(name.to_owned(), (value.to_owned(), path.to_owned()));
+        }
+    }
+}
+
+impl MemberConfig {
+    pub(crate) fn directives(&self) -> Directives {
+        let mut all = Directives::default();
+        for ConfigFile { path, text, role, .. } in &self.files {
+            match role {
+                FileRole::Unit | FileRole::DropIn => all.add_unit_file(path, text),
+                FileRole::Environment => {
+                    env_file::parse(text).iter().for_each(|line| all.add_variable(line.name, &line.value, path));
+                }
+                FileRole::Yaml | FileRole::Manifest | FileRole::Compose => {}
+            }
+        }
+        all
+    }
+}

@@ -1,0 +1,113 @@
+//! The facts in the files that every inspection reads.
+
+use super::Redactor;
+use crate::config::{Assignments, ConfigFile, FileRole};
+use crate::diagnosis::InspectedHost;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::monitoring::changes::{Fact, Reading, Topic};
+use quorate_domain::monitoring::diagnosis::{MemberInspection, NextStartConfig, pending_settings};
+use quorate_domain::pki::CertificateInfo;
+use quorate_domain::redaction::redact_file;
+use std::collections::BTreeMap;
+
+pub(super) fn add(reading: &mut Reading, host: &InspectedHost, inspection: &MemberInspection, redactor: Redactor<'_>) {
+    let (Some(config), Ok(next)) = (&host.config, &inspection.next) else {
+        let topics = [Topic::Binary, Topic::Settings, Topic::Environment, Topic::Service, Topic::Certificates];
+        return reading.unread.extend(topics.map(|topic| topic.label().to_owned()));
+    };
+
+    let setting = |name: &String, value: &String| {
+        redactor.setting(name, value, next.setting_files.get(name).unwrap_or(&next.file))
+    };
+    reading.add(Topic::Settings, next.settings.iter().map(|(name, value)| setting(name, value)));
+
+    let version = |version: Option<Version>| {
+        let text = version.map_or_else(|| "unknown".to_owned(), |version| version.to_string());
+        redactor.text("the version", &text, &next.binary)
+    };
+    // A container's binary changes with the image in its definition.
+    if !config.is_containerized() {
+        reading.add(Topic::Binary, [version(next.version)]);
+    }
+
+    let all = config.directives();
+    let definitions = config.files().iter().filter(|file| matches!(file.role, FileRole::Manifest | FileRole::Compose));
+    reading.add(Topic::Environment, variables(&all.variables, redactor));
+    reading.add(Topic::Service, directives(&all.directives, redactor));
+    reading.add(Topic::Service, definitions.flat_map(|file| yaml_fields(file, redactor)));
+    add_certificates(reading, next, redactor);
+
+    let Some(running) = &inspection.running else { return };
+    for name in pending_settings(running, next).names {
+        let fact = running.settings.get(&name).map(|value| setting(&name, value).1);
+        reading.running_with.push((Topic::Settings, name, fact));
+    }
+    if running.version.is_some() {
+        let (name, fact) = version(running.version);
+        reading.running_with.push((Topic::Binary, name, Some(fact)));
+    }
+}
+
+pub(super) fn variables<'a>(all: &'a Assignments, redactor: Redactor<'a>) -> impl Iterator<Item = (String, Fact)> {
+    all.iter().map(move |(name, (value, file))| redactor.setting(name, value, file))
+}
+
+pub(super) fn directives<'a>(all: &'a Assignments, redactor: Redactor<'a>) -> impl Iterator<Item = (String, Fact)> {
+    // A line that is no directive can be a part of a password.
+    let named =
+        all.iter().filter(|(name, _)| name.starts_with(char::is_uppercase) && name.chars().all(char::is_alphanumeric));
+    named.map(move |(name, (value, file))| {
+        let visible = redact_file(&format!("{}={value}", name.trim_start_matches("Default")));
+        redactor.partial(name, visible.split_once('=').map_or(&visible, |(_, value)| value), value, file)
+    })
+}
+
+/// The values of each key, whatever its level. etcd's flags are left to the settings.
+fn yaml_fields(file: &ConfigFile, redactor: Redactor<'_>) -> Vec<(String, Fact)> {
+    let redacted = redact_file(&file.text);
+    let mut fields: BTreeMap<&str, (String, String)> = BTreeMap::new();
+    let mut key = "the file";
+
+    for (line, visible) in file.text.lines().zip(redacted.lines()) {
+        let [line, mut visible] = [line, visible].map(|line| line.trim().trim_start_matches("- "));
+        if line.starts_with(['#', '-']) {
+            continue;
+        }
+        if let Some((name, value)) = visible.split_once(": ").or_else(|| Some((visible.strip_suffix(':')?, ""))) {
+            (key, visible) = (name, value);
+        }
+
+        let (shown, complete) = fields.entry(key).or_default();
+        *shown = format!("{shown} {visible}").trim().to_owned();
+        *complete += line;
+    }
+    fields.iter().map(|(key, (visible, complete))| redactor.partial(*key, visible, complete, &file.path)).collect()
+}
+
+fn add_certificates(reading: &mut Reading, next: &NextStartConfig, redactor: Redactor<'_>) {
+    let uses_tls = next.settings.contains_key("cert-file") || next.settings.contains_key("peer-cert-file");
+    if uses_tls && next.certificates.is_empty() && next.tls_problem.is_some() {
+        return reading.unread.push(Topic::Certificates.label().into());
+    }
+
+    let properties = |(path, info): &(String, CertificateInfo)| {
+        let usage = if quorate_pki::allows_client_auth(&info.pem) { "with clientAuth" } else { "without clientAuth" };
+        let validity =
+            format!("{} to {} UTC", &info.not_before.to_utc_text()[..16], &info.not_after.to_utc_text()[..16]);
+        let key_type = if quorate_pki::has_rsa_key(&info.pem) { "RSA" } else { "not RSA" };
+        let chain = quorate_pki::inspect_each(&info.pem).len().to_string();
+
+        let file_name = path.rsplit('/').next().unwrap_or(path);
+        let all = [
+            ("subject", info.subject.as_str()),
+            ("issuer", &info.issuer),
+            ("list of names", &info.names.join(", ")),
+            ("usage", usage),
+            ("key type", key_type),
+            ("chain length", &chain),
+            ("validity", &validity),
+        ];
+        all.map(|(property, value)| redactor.partial(format!("the {property} of {file_name}"), value, value, path))
+    };
+    reading.add(Topic::Certificates, next.certificates.iter().chain(&next.authorities).flat_map(properties));
+}
