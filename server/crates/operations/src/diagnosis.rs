@@ -1,6 +1,7 @@
 //! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes no member.
 
 mod boot;
+mod claims;
 mod data_users;
 mod links;
 mod probe;
@@ -21,6 +22,7 @@ use crate::effect::{ClusterTarget, MemberTarget, StartChange};
 use crate::error::CallError;
 use futures::future::join_all;
 use probe::RepairFacts;
+use quorate_domain::MemberId;
 use quorate_domain::clusters::listeners::metrics_listener;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
 use quorate_domain::etcd::settings::default_compaction_mode;
@@ -52,6 +54,23 @@ const PROBE_KEY: &[u8] = b"quorate/canary/login";
 pub(crate) struct Symptoms {
     down: Vec<String>,
     cluster_id: Option<String>,
+    /// The member list, if the cluster has a leader.
+    member_ids: Option<Vec<MemberId>>,
+    /// The applied index in each member's last response.
+    last_indexes: BTreeMap<String, u64>,
+}
+
+impl Symptoms {
+    fn of(record: &ClusterRecord, view: &ClusterView) -> Self {
+        let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
+        let statuses = view.members.iter().filter_map(|member| Some((&member.name, member.status.as_ref()?)));
+        Self {
+            down: record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect(),
+            cluster_id: view.cluster_id_hex.clone(),
+            member_ids: view.leader.map(|_| view.members.iter().map(|member| member.id).collect()),
+            last_indexes: statuses.map(|(name, status)| (name.clone(), status.raft_applied.0)).collect(),
+        }
+    }
 }
 
 /// The diagnosis of a member, with the host details that a repair plan needs.
@@ -100,9 +119,7 @@ impl Planner {
         request: &ReadingRequest<'_>,
     ) -> (Diagnosis, BTreeMap<String, Reading>) {
         let taken_at = self.environment.now();
-        let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
-        let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
-        let symptoms = Symptoms { down, cluster_id: view.cluster_id_hex.clone() };
+        let symptoms = Symptoms::of(record, view);
         // An operation changes the files on purpose, and runs its own trials.
         let inspection = self.inspect_with_trials(record, &symptoms, view.operation.is_none() || is_paused);
         let (members, console) = tokio::join!(inspection, self.check_console_login(record, view));
@@ -233,6 +250,16 @@ impl Planner {
             inspection.link_faults = faults;
             foreign_cluster = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
+        if let (Some(claim), Some(connection), Some(config)) =
+            (inspection.log_claim().filter(|_| !running), &host.connection, &host.config)
+        {
+            let Symptoms { member_ids, last_indexes, .. } = cluster.symptoms;
+            let last_index = last_indexes.get(&member.name).copied();
+            let witnesses = claims::Witnesses { member_ids: member_ids.as_deref(), last_index };
+            let confirmation = claims::is_confirmed(claim, connection, member, config, witnesses);
+            inspection.is_claim_confirmed = Box::pin(confirmation).await.unwrap_or(false);
+        }
+
         // Use the running process's settings only if all of them are known, because etcd does not log
         // `listen-client-http-urls`. Otherwise use the settings from the configuration files.
         let process_with_known_settings = inspection.running.as_ref().filter(|process| process.all_settings_known);

@@ -14,6 +14,7 @@ mod rules;
 mod trial;
 
 pub use exit::MemberExit;
+pub use failure::LogClaim;
 pub use input::MemberInput;
 pub use inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,

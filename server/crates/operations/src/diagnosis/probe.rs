@@ -181,6 +181,7 @@ pub(super) async fn read(
         data_users: Vec::new(),
         log: log_lines(&log),
         file_log: probe_output.file_log(last_logged.unwrap_or(0.0) - MAX_LOG_FILE_LAG_SECONDS),
+        is_claim_confirmed: false,
         failure: probe_output.unit_failure(is_restarting),
         unverified,
         link_faults: Vec::new(),
@@ -207,10 +208,12 @@ pub(super) async fn read(
         Ok(_) => status.presence != SurvivorState::Running || status.restarts > 0,
         Err(_) => status.presence == SurvivorState::Absent && !member.data_dir.is_empty(),
     };
+    // etcd opens its WAL only after it has locked its database.
+    let waits_for_database = is_running && down && !probe_output.has("same_wal");
+    if let Some(config) = config.as_ref().ok().filter(|_| waits_for_database || (!is_running && (reads_data || down))) {
+        inspection.data_users = data_users::read(host, &member.layout, config).await?;
+    }
     if reads_data && !is_running {
-        if let Ok(config) = &config {
-            inspection.data_users = data_users::read(host, &member.layout, config).await?;
-        }
         match data(host, member, config.as_ref().ok()).await {
             Ok(data) => inspection.data = Some(data),
             Err(error) => inspection.unverified = Some(quotable(&format!("its data could not be read: {error}"))),

@@ -17,7 +17,26 @@ const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
     "Failed at step EXEC",
 ];
 
+/// What etcd's log says about its data. The fix for each is destructive, so it needs a second source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogClaim {
+    Removed,
+    Damaged,
+}
+
 impl MemberInspection {
+    pub fn log_claim(&self) -> Option<LogClaim> {
+        if log::reports_removal(&self.file_log) || log::reports_removal(&self.log) {
+            return Some(LogClaim::Removed);
+        }
+        self.fatal_line().filter(|line| log::reports_damaged_data(line)).map(|_| LogClaim::Damaged)
+    }
+
+    /// The journal can still end with the error of a start before the log moved to a file.
+    fn fatal_line(&self) -> Option<String> {
+        log::fatal_line(&self.file_log).or_else(|| log::fatal_line(&self.log))
+    }
+
     pub fn has_failed(&self) -> bool {
         // The unit's state shows neither a start timeout nor a failed dependency.
         self.running.is_none()
@@ -28,27 +47,25 @@ impl MemberInspection {
 }
 
 pub(super) fn cause(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Cause {
-    let cause = with_version_change(unexplained_cause(host), host, expected);
+    let cause = unexplained_cause(host);
+    let cause = rejected_flag_cause(host, expected).filter(|_| cause.prevents_start()).unwrap_or(cause);
     let Some(denial) = &host.failure.selinux_denial else { return cause };
 
     let evidence = format!("{}. SELinux reports “{denial}”", cause.evidence);
     Cause { evidence, advice: "Correct the label with `semanage fcontext` and `restorecon`".into(), ..cause }
 }
 
-/// Adds that the binary has been upgraded, which a package manager can do without anyone noticing.
-fn with_version_change(cause: Cause, host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Cause {
-    let (Ok(next), None) = (&host.next, &host.running) else { return cause };
-    let before = expected.version;
-    let installed = next.version.filter(|installed| *installed != before && !expected.member.layout.is_containerized());
-    let Some(installed) = installed else { return cause };
-    let evidence = format!("{}; the version of {} changed from {before} to {installed}", cause.evidence, next.binary);
+/// etcd rejects a flag before it opens the data, so the previous version can still read that data.
+fn rejected_flag_cause(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Option<Cause> {
+    let next =
+        host.next.as_ref().ok().filter(|_| host.running.is_none() && !expected.member.layout.is_containerized())?;
+    let (before, installed) = (expected.version, next.version?);
+    let line =
+        host.fatal_line().filter(|line| line.contains("flag provided but not defined") && installed != before)?;
 
-    // etcd rejects a flag before it opens the data, so the previous version can still read that data.
-    let rejects_flag = log::fatal_line(&host.log).is_some_and(|line| line.contains("flag provided but not defined"));
-    match rejects_flag && cause.prevents_start() {
-        true => Cause::new(Kind::Binary, evidence, Remedy::Repair(Repair::Binary(before))),
-        false => Cause { evidence, ..cause },
-    }
+    let evidence =
+        format!("etcd exits with “{line}”; the version of {} changed from {before} to {installed}", next.binary);
+    Some(Cause::new(Kind::Binary, evidence, Remedy::Repair(Repair::Binary(before))))
 }
 
 fn unexplained_cause(host: &MemberInspection) -> Cause {
@@ -69,7 +86,7 @@ fn running_cause(host: &MemberInspection) -> Cause {
         }
         (_, Some(cause)) | (Some(cause), None) => cause,
         (None, None) if host.failure.is_starting => {
-            let advice = "It may be loading its data or catching up. Check its log";
+            let advice = "If it is loading its data or catching up, wait. Otherwise, check its log";
             Cause::manual(Kind::SlowStart, "etcd has not finished starting", advice)
         }
         (None, None) => {
@@ -107,14 +124,20 @@ fn exit_cause(host: &MemberInspection) -> Cause {
     if host.failure.is_mounted_since_start && host.state == SurvivorState::Failed {
         return start(Kind::Disk, "etcd failed before its data disk was mounted".into());
     }
-    if log::reports_removal(&host.file_log) || log::reports_removal(&host.log) {
-        let evidence = format!("its data belongs to a removed member: “{}”", log::REMOVAL_PHRASE);
-        return Cause::new(Kind::RemovedMember, evidence, Remedy::Replace);
+    if host.log_claim() == Some(LogClaim::Removed) {
+        let phrase = log::REMOVAL_PHRASE;
+        return match host.is_claim_confirmed {
+            true => Cause::new(
+                Kind::RemovedMember,
+                format!("its data belongs to a removed member: “{phrase}”"),
+                Remedy::Replace,
+            ),
+            // etcd takes any HTTP 403 for its removal, also that of a proxy.
+            false => start(Kind::Unknown, format!("etcd exits with “{phrase}”, but no member list confirms a removal")),
+        };
     }
 
-    // The journal can still end with the error of a start before the log moved to a file.
-    let fatal = log::fatal_line(&host.file_log).or_else(|| log::fatal_line(&host.log));
-
+    let fatal = host.fatal_line();
     let Some(line) = fatal else {
         return match (host.state, host.failure.result.as_str()) {
             (SurvivorState::Failed, "") => start(Kind::Unknown, "etcd has exited without logging an error".into()),
@@ -125,12 +148,15 @@ fn exit_cause(host: &MemberInspection) -> Cause {
         };
     };
 
+    let has_host_check = ERRORS_WITH_HOST_CHECKS.iter().any(|error| line.contains(error));
     if host.state == SurvivorState::Stopped {
         start(Kind::Stopped, format!("etcd is stopped. Its last start failed with “{line}”"))
-    } else if log::reports_damaged_data(&line) {
+    } else if log::reports_damaged_data(&line) && host.is_claim_confirmed {
         Cause::new(Kind::DataDamaged, format!("its data is damaged: “{line}”"), Remedy::Replace)
-    } else if next.is_some_and(|next| next.changed) || ERRORS_WITH_HOST_CHECKS.iter().any(|error| line.contains(error))
-    {
+    } else if log::reports_damaged_data(&line) {
+        let evidence = format!("etcd exits with “{line}”, but the console's own check finds no damage");
+        Cause::manual(Kind::Unknown, evidence, "If its data is damaged, replace the member from its Actions menu")
+    } else if next.is_some_and(|next| next.changed) || (has_host_check && !host.failure.is_restarting) {
         start(Kind::Unknown, format!("etcd failed with “{line}”, which may have been fixed since"))
     } else {
         let source = next.and_then(|next| trial::source_of(&line, next, None)).map(|source| format!(" ({source})"));

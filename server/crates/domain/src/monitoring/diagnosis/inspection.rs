@@ -30,13 +30,16 @@ pub struct MemberInspection {
     pub disk: Option<Disk>,
     /// The member's data on disk. Read only if etcd is not running.
     pub data: Option<Data>,
-    /// The other processes that have that data open.
+    /// The other processes that have the data open, if etcd is not running or still waits for its database.
     #[serde(default)]
     pub data_users: Vec<String>,
     /// The last log lines, oldest first. Read only if the member is down.
     pub log: Vec<LogLine>,
     /// The last lines of the file in `log-outputs`, if the last start wrote to it.
     pub file_log: Vec<LogLine>,
+    /// Whether the data or the peers confirm the log's [`super::LogClaim`].
+    #[serde(default)]
+    pub is_claim_confirmed: bool,
     pub failure: UnitFailure,
     /// Why a part of the inspection was not possible.
     pub unverified: Option<String>,

@@ -37,6 +37,7 @@ fn healthy_host() -> MemberInspection {
         log: Vec::new(),
         file_log: Vec::new(),
         data_users: Vec::new(),
+        is_claim_confirmed: false,
         failure: UnitFailure::default(),
         unverified: None,
         link_faults: Vec::new(),
@@ -146,7 +147,7 @@ fn member_failure_is_diagnosed_from_the_last_fatal_log_line_unless_etcd_started_
             "without logging an error",
         ),
     ] {
-        let causes = diagnose(&failed_host(log));
+        let causes = diagnose(&MemberInspection { is_claim_confirmed: true, ..failed_host(log) });
         assert!(
             matches!(&causes[..], [cause] if cause.kind == kind && cause.evidence.contains(evidence)),
             "{causes:?}"
@@ -292,9 +293,51 @@ fn process_that_uses_the_data_prevents_a_start() {
 #[test]
 fn error_from_before_the_mount_does_not_count_against_the_data() {
     let mut host = failed_host(&["panic: tocommit(90) is out of range [lastIndex(0)]"]);
+    host.is_claim_confirmed = true;
     assert_eq!(diagnose(&host)[0].remedy, Remedy::Replace);
 
     host.failure.is_mounted_since_start = true;
     let cause = diagnose(&host).remove(0);
     assert!(cause.remedy == Remedy::Start && !cause.prevents_start(), "{cause:?}");
+}
+
+#[test]
+fn log_line_alone_offers_no_replacement() {
+    for (line, kind) in [(log::REMOVAL_PHRASE, Kind::RemovedMember), ("panic: wal: crc mismatch", Kind::DataDamaged)] {
+        let mut host = failed_host(&[line]);
+        let guess = diagnose(&host).remove(0);
+        assert!(guess.kind == Kind::Unknown && !guess.rules_out_data() && guess.evidence.contains(line), "{guess:?}");
+
+        host.is_claim_confirmed = true;
+        let cause = diagnose(&host).remove(0);
+        assert_eq!((cause.kind, cause.remedy), (kind, Remedy::Replace));
+    }
+}
+
+#[test]
+fn guess_gives_way_to_a_suspect_change_or_to_an_earlier_cause() {
+    use crate::monitoring::changes::{Difference, Differences, Topic};
+    let changed = |name: &str| {
+        let (topic, name, file) = (Topic::Service, name.into(), String::new());
+        let fact = Difference { topic, name, before: None, after: None, file, at: None, is_pending: false, rank: 100 };
+        Differences { facts: vec![fact], ..Differences::default() }
+    };
+    let seen =
+        Differences { earlier_cause: Some((Timestamp(0), "flock has its data".into())), ..Differences::default() };
+    let failure = UnitFailure { start_timeout: Some("30s".into()), ..UnitFailure::default() };
+    let (timeout, crash) = (MemberInspection { failure, ..failed_host(&[]) }, failed_host(&[]));
+    let repair = Remedy::Repair(Repair::RemoveStartTimeout);
+
+    for (host, differences, expected) in [
+        (&timeout, Differences::default(), (Kind::SlowStart, repair.clone())),
+        (&timeout, changed("TimeoutStartSec"), (Kind::SlowStart, repair)),
+        (&timeout, changed("IPAddressDeny"), (Kind::Unknown, Remedy::Manual)),
+        (&timeout, seen, (Kind::Unknown, Remedy::Manual)),
+        (&crash, Differences::default(), (Kind::Unknown, Remedy::Start)),
+        (&crash, changed("MemoryMax"), (Kind::Unknown, Remedy::Manual)),
+    ] {
+        let mut member = MemberDiagnosis { causes: diagnose(host), ..MemberDiagnosis::default() };
+        member.set_differences(differences);
+        assert_eq!((member.causes[0].kind, member.causes[0].remedy.clone()), expected, "{member:?}");
+    }
 }

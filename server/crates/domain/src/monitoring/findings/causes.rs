@@ -275,6 +275,7 @@ fn lead_with_members(finding: &mut Finding, members: &[&MemberDiagnosis], cause:
         return lead_with(finding, &opening_clause, cause);
     }
 
+    finding.cause = Some(cause.kind);
     finding.explain(&format!("{opening_clause}, and the cause is unknown."));
     finding.advise_first(&sentence(&cause.advice));
     finding.add_detail(Detail { members: names, text: cause.evidence.clone(), ..Detail::default() });

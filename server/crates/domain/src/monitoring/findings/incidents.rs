@@ -18,7 +18,7 @@ pub(super) fn same_incident(a: &Finding, b: &Finding) -> bool {
 fn precision(finding: &Finding) -> u8 {
     match finding.cause {
         None => 0,
-        Some(CauseKind::Unknown | CauseKind::Unverified | CauseKind::Stopped) => 1,
+        Some(kind) if kind.is_guess() || kind == CauseKind::Stopped => 1,
         Some(CauseKind::Client | CauseKind::Process | CauseKind::Crash) => 3,
         Some(_) => 2,
     }
