@@ -148,7 +148,7 @@ fn json_format(head: &str) -> Option<ImportFormat> {
         ImportFormat::Etcdctl
     } else if is_list && key.and(position("flags")).is_some() {
         ImportFormat::Consul
-    } else if is_list {
+    } else if is_list || is_wrapped_list(head) {
         ImportFormat::Json
     } else if is_record || has_named_records {
         ImportFormat::Ndjson
@@ -165,6 +165,18 @@ pub(super) fn is_range_response(head: &str) -> bool {
     head.trim_start().starts_with('{')
         && (has_field("kvs")
             || (has_field("header") && has_only_fields(&["header", "count", "more"]) && head.contains("\"revision\"")))
+}
+
+/// Whether the file is a list of records with its length, as from APISIX's Admin API.
+pub(super) fn is_wrapped_list(head: &str) -> bool {
+    let Some((_, list)) = head.split_once("\"list\"").filter(|_| head.trim_start().starts_with('{')) else {
+        return false;
+    };
+    let has_field = |text, names: &[&str]| first_object_fields(text).iter().any(|(name, _)| names.contains(name));
+
+    first_object_fields(head).iter().all(|(name, _)| ["list", "total", "count"].contains(name))
+        && list.trim_start_matches([':', ' ', '\n', '\r', '\t']).starts_with('[')
+        && has_field(list, &["key", "value"])
 }
 
 /// The field names of the first JSON object, each with its value if that is a scalar.

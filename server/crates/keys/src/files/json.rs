@@ -13,18 +13,18 @@ use serde_json::value::RawValue;
 use std::fmt;
 use std::io::BufRead;
 
-/// Reads all records. With `has_range_responses`, a top-level object is a range response and not a record.
+/// Reads all records. With `has_wrappers`, a top-level object is a response with a list, and not a record.
 pub(super) fn records(
     input: impl BufRead,
     dialect: RecordDialect,
-    has_range_responses: bool,
+    has_wrappers: bool,
     sink: &mut RecordSink<'_>,
 ) -> Result<(), ImportError> {
     let mut stream = JsonRecordStream { input, position: Position { line: 1, column: 0 }, dialect };
     while let Some(first) = stream.peek()? {
         match first {
             b'[' => stream.for_each_item(b']', |stream| stream.read_record(sink))?,
-            b'{' if has_range_responses => stream.for_each_item(b'}', |stream| stream.read_response_field(sink))?,
+            b'{' if has_wrappers => stream.for_each_item(b'}', |stream| stream.read_response_field(sink))?,
             _ => stream.read_record(sink)?,
         }
     }
@@ -101,7 +101,7 @@ impl<R: BufRead> JsonRecordStream<R> {
             return Err(self.expected("a field name and `:`"));
         }
         self.skip_byte();
-        if name == b"\"kvs\"" && self.peek()? == Some(b'[') {
+        if matches!(&name[..], b"\"kvs\"" | b"\"list\"") && self.peek()? == Some(b'[') {
             return self.for_each_item(b']', |stream| stream.read_record(sink));
         }
         let (start, value) = self.value()?;

@@ -36,7 +36,9 @@ pub fn read(
         all_base64: true,
     };
     match format {
-        ImportFormat::Ndjson | ImportFormat::Json => json::records(text, RecordDialect::Quorate, false, &mut sink),
+        ImportFormat::Ndjson | ImportFormat::Json => {
+            json::records(text, RecordDialect::Quorate, detect::is_wrapped_list(&head), &mut sink)
+        }
         ImportFormat::Consul => json::records(text, RecordDialect::Consul, false, &mut sink),
         ImportFormat::Etcdctl => json::records(text, RecordDialect::Etcd, detect::is_range_response(&head), &mut sink),
         ImportFormat::JsonMap => tree::read_json_map(input::decode_utf8(&input::read_document(text)?, 1)?, &mut sink),

@@ -88,6 +88,15 @@ fn import_reads_etcdctl_json_streams_consul_json_and_key_value_arrays() {
 }
 
 #[test]
+fn list_of_records_is_unwrapped_but_a_document_with_a_list_is_not() {
+    let route = r#"[{"key": "/apisix/routes/1", "value": {"uri": "/"}}]"#;
+    for file in [format!(r#"{{"total": 1, "list": {route}}}"#), format!(r#"{{"list":{route},"total":1}}"#)] {
+        assert_reads(file, AUTO, Json, &[("/apisix/routes/1", r#"{"uri":"/"}"#)], &[]);
+    }
+    assert_reads(r#"{"list": [{"port": 1}]}"#, AUTO, JsonMap, &[("/list/0/port", "1")], &[]);
+}
+
+#[test]
 fn csv_and_tsv_exports_from_spreadsheets_are_parsed() {
     for file in [
         "Key;Value\r\n/app/host;db1\r\n;\r\n/app/port;5432\r\n",
