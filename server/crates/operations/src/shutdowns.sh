@@ -3,6 +3,10 @@
 # logind removes its file when the shutdown begins, so the file is read first.
 schedule=$(cat /run/systemd/shutdown/scheduled 2>/dev/null)
 [ "$(systemctl is-system-running 2>/dev/null)" != stopping ] || { echo 0 && exit; }
+# A delay lock, such as the kubelet's, holds a reboot before systemd begins to stop.
+preparing=$(busctl --timeout=2 --auto-start=no call org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.DBus.Properties \
+  Get ss org.freedesktop.login1.Manager PreparingForShutdown 2>/dev/null)
+[ "$preparing" != 'v b true' ] || { echo 0 && exit; }
 
 case $schedule in
   # `shutdown -k` only warns the users.

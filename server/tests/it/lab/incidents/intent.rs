@@ -161,3 +161,16 @@ async fn soak_no_member_stops_while_another_host_is_about_to_shut_down() {
     cluster.exec(1, "shutdown -c").await;
     assert_contains_all(&refusal, &[&format!("the host of {} is shutting down", cluster.node(1))]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_reboot_that_waits_for_a_delay_lock_counts_as_a_shutdown() {
+    let cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
+    let script = r"mkdir -p /etc/systemd/logind.conf.d; printf '[Login]\nInhibitDelayMaxSec=120\n' >/etc/systemd/logind.conf.d/delay.conf
+        systemctl restart systemd-logind; systemd-run systemd-inhibit --what=shutdown --mode=delay --who=kubelet sleep 120
+        until systemd-inhibit --list | grep -q kubelet; do sleep 0.1; done
+        busctl call org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager Reboot b false";
+    cluster.exec(1, script).await;
+
+    let plan = cluster.plan("rolling_restart", cluster.params()).await;
+    assert_check(&plan, "quorum", "fail", &format!("the host of {} is shutting down", cluster.node(1)));
+}
