@@ -30,14 +30,9 @@ pub(crate) fn client(ca_pem: Option<&str>) -> Result<Client, Problem> {
     builder.build().map_err(ca_error)
 }
 
-/// Sends a request and checks its status.
+/// Sends a request and checks its status. The response body is ignored, because error pages often repeat the secret path.
 pub(crate) async fn deliver(request: RequestBuilder) -> Result<(), Problem> {
-    check_status(send(request).await?)
-}
-
-/// Sends a request. The response body is ignored, because error pages often repeat the secret path.
-pub(crate) async fn send(request: RequestBuilder) -> Result<StatusCode, Problem> {
-    Ok(request.send().await.map_err(request_problem)?.status())
+    check_status(request.send().await.map_err(request_problem)?.status())
 }
 
 pub(crate) fn request_problem(error: reqwest::Error) -> Problem {

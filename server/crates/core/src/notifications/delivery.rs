@@ -12,13 +12,16 @@ use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::webhook;
 use quorate_domain::Problem;
+use quorate_domain::Timestamp;
 use quorate_domain::ids::ChannelId;
 use quorate_domain::notifications::{Channel, ChannelKind};
 use quorate_store::StoreError;
+use reqwest::Response;
 use reqwest::{Client, StatusCode};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;
+use std::time::UNIX_EPOCH;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -240,17 +243,35 @@ impl Notifications {
         recipients: &[String],
         messages: &[Message],
     ) -> Outcome {
-        let (settings, url) = (&channel.settings, parse_url(channel.kind, &secrets.url)?);
+        let url = parse_url(channel.kind, &secrets.url)?;
         let (url, body) = match channel.kind {
             ChannelKind::Webhook => (url, messages.first().map(message::webhook).unwrap_or_default()),
             ChannelKind::Slack => (url, message::slack(messages)),
-            ChannelKind::Alertmanager => (alertmanager_endpoint_url(url), message::alertmanager(messages)),
+            ChannelKind::Alertmanager => (alertmanager_endpoint_url(url), message::alertmanager(messages, 0)),
             ChannelKind::Smtp => {
                 let public_url = &self.config.public_url;
                 return Box::pin(email::send(channel, &url, &secrets.password, public_url, recipients, messages)).await;
             }
         };
-        let body = body.to_string();
+        let mut response = self.post(channel, secrets, url.clone(), body.to_string()).await?;
+
+        // Alertmanager rejects an alert from its future, and keeps an alert firing until its end.
+        if channel.kind == ChannelKind::Alertmanager
+            && let Some(offset) = clock_offset_millis(&response, self.now())
+        {
+            response = self.post(channel, secrets, url, message::alertmanager(messages, offset).to_string()).await?;
+        }
+
+        let status = response.status();
+        match webhook::check_status(status) {
+            Ok(()) => Ok(Vec::new()),
+            Err(problem) if CONTENT_REJECTED_STATUSES.contains(&status) => Err(Failure::Content(problem.title)),
+            Err(problem) => Err(problem.into()),
+        }
+    }
+
+    async fn post(&self, channel: &Channel, secrets: &Secrets, url: Url, body: String) -> Result<Response, Problem> {
+        let settings = &channel.settings;
         let mut request = self.client(&settings.ca_certificate)?.post(url).header("content-type", "application/json");
         if !settings.user.is_empty() {
             request = request.basic_auth(&settings.user, Some(&secrets.password));
@@ -261,12 +282,7 @@ impl Notifications {
             let signature = webhook::signature(&secrets.signing_secret.as_str().into(), self.now(), body.as_bytes());
             request = request.header(webhook::SIGNATURE_HEADER, signature);
         }
-        let status = webhook::send(request.body(body)).await?;
-        match webhook::check_status(status) {
-            Ok(()) => Ok(Vec::new()),
-            Err(problem) if CONTENT_REJECTED_STATUSES.contains(&status) => Err(Failure::Content(problem.title)),
-            Err(problem) => Err(problem.into()),
-        }
+        request.body(body).send().await.map_err(webhook::request_problem)
     }
 
     /// Returns an HTTP client that trusts `ca_certificate`, or the system's CAs if it is empty. The client for the
@@ -280,6 +296,13 @@ impl Notifications {
             None => webhook::client(None).map(|client| self.http.get_or_init(|| client).clone()),
         }
     }
+}
+
+/// By how much the server's clock is ahead of `now`, if the difference exceeds a minute.
+fn clock_offset_millis(response: &Response, now: Timestamp) -> Option<i64> {
+    let date = httpdate::parse_http_date(response.headers().get("date")?.to_str().ok()?).ok()?;
+    let offset = i64::try_from(date.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()? - now.0;
+    (offset.abs() > 60_000).then_some(offset)
 }
 
 /// Accepts Alertmanager's base URL or the full URL of the endpoint.

@@ -126,8 +126,9 @@ pub(super) fn email(messages: &[Message]) -> (String, String) {
     (subject, messages.iter().map(block).collect::<Vec<_>>().join("\n----\n\n"))
 }
 
-/// The body for Alertmanager. A firing alert has no `endsAt`, so Alertmanager's `resolve_timeout` applies.
-pub(super) fn alertmanager(messages: &[Message]) -> Value {
+/// The body for Alertmanager. A firing alert has no `endsAt`, so Alertmanager's `resolve_timeout` applies. Alertmanager's
+/// clock is `offset_millis` ahead of the console's.
+pub(super) fn alertmanager(messages: &[Message], offset_millis: i64) -> Value {
     let to_alertmanager_alert = |message: &Message| {
         let mut body = json!({"labels": {"alertname": "QuorateTest"}, "generatorURL": message.link});
         let Some(alert) = &message.alert else {
@@ -147,10 +148,10 @@ pub(super) fn alertmanager(messages: &[Message]) -> Value {
         labels.retain(|_, value| !value.is_empty());
         body["labels"] = json!(labels);
         body["annotations"] = json!({"summary": finding.alert_title(), "description": finding.evidence});
-        body["startsAt"] = json!(alert.started_at.to_rfc3339());
+        body["startsAt"] = json!(alert.started_at.plus_millis(offset_millis).to_rfc3339());
         if let Some(end) = alert.resolved_at {
             // Alertmanager rejects an end before the start, which would block the queue after a clock correction.
-            body["endsAt"] = json!(end.max(alert.started_at).to_rfc3339());
+            body["endsAt"] = json!(end.max(alert.started_at).plus_millis(offset_millis).to_rfc3339());
         }
         body
     };
@@ -212,10 +213,17 @@ mod tests {
 
     #[test]
     fn alertmanager_labels_are_sanitized_and_unchanged_when_the_alert_resolves() {
-        let body = alertmanager(&[message(None), message(Some(Timestamp(1000)))]);
+        let body = alertmanager(&[message(None), message(Some(Timestamp(1000)))], 0);
         assert_eq!(body[0]["labels"]["label_k8s_io_zone"], "a");
         assert_eq!(body[0]["labels"], body[1]["labels"]);
         assert!(body[0].get("endsAt").is_none());
         assert_eq!(body[1]["endsAt"], body[1]["startsAt"]);
+    }
+
+    #[test]
+    fn alertmanager_gets_times_by_its_own_clock() {
+        let body = alertmanager(&[message(Some(Timestamp(7000)))], -4000);
+        let expected = [1000, 3000].map(|millis| json!(Timestamp(millis).to_rfc3339()));
+        assert_eq!([body[0]["startsAt"].clone(), body[0]["endsAt"].clone()], expected);
     }
 }
