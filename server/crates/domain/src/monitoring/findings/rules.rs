@@ -184,21 +184,27 @@ fn overdue_maintenance(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let is_overdue = observed.now.since(lock.started_at) >= u64::from(observed.thresholds.maintenance_minutes) * 60_000;
     let maintenance = lock.host_maintenance().filter(|_| is_overdue)?;
 
-    let (subject, host, advice) = match observed.members_in_maintenance().pop() {
-        Some(member) if member.is_healthy() => (
-            member_name(member),
-            "this member's host",
-            "The member is healthy. If the work is done, end the maintenance.",
-        ),
-        Some(member) => (member_name(member), "this member's host", "The member does not respond. Check its host."),
-        None => (lock.id.to_string(), "a database host", "If the work is done, end the maintenance."),
+    let member = observed.members_in_maintenance().pop();
+    let advice = match member {
+        Some(member) if member.is_healthy() => {
+            "The member is healthy. If the work is done, end the maintenance.".into()
+        }
+        Some(member) => match selection::last_exit(member, observed) {
+            Some(exit) => {
+                format!("{}. Ask the owner, then start etcd and end the maintenance.", exit.message(&member.name))
+            }
+            None => "The member does not respond. Check its host.".into(),
+        },
+        None => "If the work is done, end the maintenance.".to_owned(),
     };
+    let (subject, host) =
+        member.map_or((lock.id.to_string(), "a database host"), |member| (member_name(member), "this member's host"));
     let problem = format!(
         "{} has held the maintenance lock of {host} since {} UTC, so no other host can be patched.",
         maintenance.owner,
         &maintenance.since.to_utc_text()[..16],
     );
-    Some(Finding::new(Code::MaintenanceOverdue, Severity::Warning, problem).with_subject(subject).with_advice(advice))
+    Some(Finding::new(Code::MaintenanceOverdue, Severity::Warning, problem).with_subject(subject).with_advice(&advice))
 }
 
 fn waits_to_open(operation: &OperationSummary) -> bool {

@@ -3,6 +3,8 @@
 
 mod intent;
 
+pub(super) use intent::last_exit;
+
 use super::rules::member_name;
 use super::{ClusterObservation, Evaluation, Finding, FindingCode as Code, Input, differences, explanations};
 use crate::clusters::MemberView;

@@ -14,7 +14,10 @@ fn inspected<'a>(observed: &ClusterObservation<'a>) -> &'a [MemberDiagnosis] {
 }
 
 /// The verdict remembers a stop while the host cannot be inspected.
-fn last_exit(member: &MemberView, observed: &ClusterObservation<'_>) -> Option<MemberExit> {
+pub(in crate::monitoring::findings) fn last_exit(
+    member: &MemberView,
+    observed: &ClusterObservation<'_>,
+) -> Option<MemberExit> {
     let host = inspected(observed).iter().find(|host| host.member == member.name && host.problem.is_empty());
     host.map_or(member.verdict.stopped_at.map(MemberExit::stop), |host| host.exit).filter(|_| member.poll_failed())
 }

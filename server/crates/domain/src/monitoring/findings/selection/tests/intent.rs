@@ -33,6 +33,15 @@ fn finding_says_whether_and_when_somebody_stopped_its_member() {
 }
 
 #[test]
+fn overdue_lock_says_that_its_member_was_stopped() {
+    let cluster = Cluster::new(3, 2).locked(OperationState::Waiting).inspected("m3", ended(STOP)).after(7_200_000);
+    let findings = crate::monitoring::findings::evaluate(&cluster.observed()).findings;
+
+    let overdue = findings.iter().find(|finding| finding.code == Code::MaintenanceOverdue).unwrap();
+    assert!(overdue.summary().contains("Somebody stopped etcd on m3 at 1970-01-01 00:00 UTC"), "{overdue:?}");
+}
+
+#[test]
 fn replacement_waits_for_an_hour_after_a_stop_but_not_after_a_crash() {
     let after = |exit, millis| Cluster::new(3, 2).inspected("m3", ended(exit)).after(millis);
 
