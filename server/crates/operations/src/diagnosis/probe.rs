@@ -401,6 +401,11 @@ fn next_start_config(
     let peer_pair = tls.pairs.iter().find(|pair| pair.sides.contains(&TlsSide::Peer));
     let untrusted_peer_pair =
         peer_trust.zip(peer_pair).filter(|(ca, pair)| !quorate_pki::trusts(&ca.pem, &pair.info.pem, now));
+    // With a trusted CA, a peer requires a client certificate.
+    let dialing_pair = tls.pairs.iter().rfind(|pair| pair.sides.contains(&TlsSide::Peer) && peer_trust.is_some());
+    let dialing_pair =
+        dialing_pair.filter(|_| uses_tls(config, "listen-peer-urls") && config.get("peer-client-cert-file").is_none());
+    let server_only_pair = dialing_pair.filter(|pair| !quorate_pki::allows_client_auth(&pair.info.pem));
     let newest_ca = |file: &crate::certificates::TrustedCaFile| {
         Some((file.path.clone(), file.cas.iter().max_by_key(|ca| ca.not_after)?.clone()))
     };
@@ -426,6 +431,7 @@ fn next_start_config(
             .collect(),
         certificates: tls.pairs.iter().map(|pair| (pair.certificate.clone(), pair.info.clone())).collect(),
         authorities: tls.trust.iter().filter_map(newest_ca).collect(),
+        server_only_certificate: server_only_pair.map(|pair| pair.certificate.clone()),
         tls_problem: untrusted_peer_pair
             .map(|(ca, _)| format!("its peer certificate is not signed by a CA in {}", ca.path)),
         ..settings_with_files(config)

@@ -134,6 +134,9 @@ pub struct NextStartConfig {
     pub authorities: Vec<(String, CertificateInfo)>,
     /// A certificate cannot be parsed, or the peer CA file does not trust the member's own peer certificate.
     pub tls_problem: Option<String>,
+    /// The certificate with which the member connects to its peers, if it lacks the `clientAuth` usage.
+    #[serde(default)]
+    pub server_only_certificate: Option<String>,
 }
 
 impl NextStartConfig {

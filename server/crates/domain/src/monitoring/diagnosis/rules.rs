@@ -342,11 +342,19 @@ fn certificate_cause(next: &NextStartConfig, expected: &ExpectedMemberState<'_>)
             return Some(Cause::new(Kind::CertificateExpired, evidence, remedy));
         }
     }
-    if let Some((certificate, key)) = next.mismatched_keys.first() {
-        let evidence = format!("{key} is not the key of {certificate}");
+    let mismatch = next.mismatched_keys.first().map(|(certificate, key)| {
+        (format!("{key} is not the key of {certificate}"), "Install a matching certificate and key")
+    });
+    let wrong_usage = next.server_only_certificate.as_ref().filter(|_| expected.has_peers).map(|path| {
+        (
+            format!("its peers reject {path}, which lacks the usage clientAuth"),
+            "Install a certificate with serverAuth and clientAuth",
+        )
+    });
+    if let Some((evidence, advice)) = mismatch.or(wrong_usage) {
         return Some(match expected.can_renew {
             true => Cause::new(Kind::Certificate, evidence, Remedy::Renew),
-            false => Cause::manual(Kind::Certificate, evidence, "Install a matching certificate and key"),
+            false => Cause::manual(Kind::Certificate, evidence, advice),
         });
     }
     // Ignore the TLS problem if the member is healthy and its files are unchanged, because etcd has then accepted those
