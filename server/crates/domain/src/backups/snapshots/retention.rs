@@ -139,6 +139,19 @@ mod tests {
         );
     }
 
+    #[test]
+    fn every_week_and_month_of_several_years_is_a_period_of_its_own() {
+        let days = |step: i64, count: u8| {
+            Vec::from_iter((0..count).map(|i| candidate(i, MONDAY_MILLIS + i64::from(i) * step * DAY_MILLIS)))
+        };
+        let weekly = Retention { weekly: 9, ..KEEP_NONE };
+        assert_eq!(retained_indexes(weekly, &days(1, 15), MONDAY_MILLIS), [6, 13, 14]);
+
+        let months = ["2025-12-01", "2026-01-01", "2026-12-01", "2027-01-01"];
+        let numbers = months.map(|date| month_number(Timestamp::from_utc_date(date).unwrap()));
+        assert_eq!(numbers.map(|number| number - numbers[0]), [0, 1, 12, 13]);
+    }
+
     proptest! {
         #[test]
         fn retention_never_expires_the_newest_snapshot_or_a_protected_snapshot(

@@ -304,3 +304,14 @@ fn second_deletion_is_reported_after_the_first_is_repaired() {
     cluster.poll();
     assert_eq!(cluster.record.data_loss.unwrap().before.revision, second_start);
 }
+
+#[test]
+fn operation_that_keeps_the_data_hides_no_loss_and_acceptance_ends_it() {
+    let mut cluster = with_keys(10);
+    cluster.wipe();
+    cluster.run(Kind::RollingRestart, OperationState::Done);
+    assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
+
+    cluster.record.accept(FindingCode::DataLost, "");
+    assert_eq!(cluster.poll(), None);
+}
