@@ -33,6 +33,9 @@ END
   return 1
 }
 
+# Where the service's threads wait shows why it hangs.
+for thread in "/proc/$pid/task/"*/wchan; do read -r channel <"$thread"; say waits "$channel"; done 2>/dev/null
+
 db='' db_path='' same_wal=''
 say now "$(date +%s.%N)"
 if [ "$pid" != 0 ] && find_etcd "$pid"; then

@@ -49,6 +49,13 @@ impl MemberInspection {
 pub(super) fn cause(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Cause {
     let cause = unexplained_cause(host);
     let cause = rejected_flag_cause(host, expected).filter(|_| cause.prevents_start()).unwrap_or(cause);
+    let cause = match &host.failure.blocked_in {
+        Some(function) if cause.kind.is_guess() => Cause {
+            evidence: format!("{}; a thread is blocked in the kernel's “{function}”", cause.evidence),
+            ..cause
+        },
+        _ => cause,
+    };
     let Some(denial) = &host.failure.selinux_denial else { return cause };
 
     let evidence = format!("{}. SELinux reports “{denial}”", cause.evidence);
@@ -143,6 +150,10 @@ fn exit_cause(host: &MemberInspection) -> Cause {
             (SurvivorState::Failed, "") => start(Kind::Unknown, "etcd has exited without logging an error".into()),
             (SurvivorState::Failed, result) if result != "success" => {
                 start(Kind::Unknown, format!("{} has failed with the result “{result}”", host.unit))
+            }
+            _ if host.failure.is_starting => {
+                let evidence = "its service is starting, but no process has opened the database";
+                Cause::manual(Kind::Unknown, evidence, "Check its log").with_severity(Severity::Warning)
             }
             _ => start(Kind::Stopped, "etcd is stopped".into()),
         };

@@ -23,10 +23,19 @@ impl MemberDiagnosis {
             && self.exit.is_none_or(|exit| !exit.deliberate && suspects.iter().all(|fact| fact.at <= Some(exit.at)))
             && !self.input.as_ref().is_some_and(|input| input.inspection.next.as_ref().is_ok_and(|next| next.changed));
 
+        // The data can look lost or damaged only because etcd is told to look elsewhere.
+        let has_other_directory = suspects.iter().any(|fact| {
+            fact.at.is_some()
+                && (fact.name.ends_with("-dir") || fact.name.ends_with("Directory") || fact.name == "name")
+        });
+
         for cause in &mut self.causes {
             let severity = match (cause.kind, &cause.remedy) {
                 (CauseKind::SlowStart, Remedy::Manual) if has_rival || has_error => cause.severity,
                 (CauseKind::SlowStart, Remedy::Repair(Repair::RemoveStartTimeout)) if has_rival => cause.severity,
+                (CauseKind::DataDamaged | CauseKind::DataLost, Remedy::Replace) if has_other_directory => {
+                    cause.severity
+                }
                 (CauseKind::Unknown, Remedy::Start) if has_failed_with_them => Severity::Critical,
                 (CauseKind::Unknown, Remedy::Manual) if !suspects.is_empty() => cause.severity,
                 _ => continue,

@@ -67,6 +67,9 @@ pub struct UnitFailure {
     /// Whether systemd waits for etcd to report readiness.
     #[serde(default)]
     pub is_starting: bool,
+    /// The kernel function in which a thread of the service is blocked.
+    #[serde(default)]
+    pub blocked_in: Option<String>,
     /// The unit's start timeout, such as `30s`, if it has one and the last start that ended ran into it.
     #[serde(default)]
     pub start_timeout: Option<String>,

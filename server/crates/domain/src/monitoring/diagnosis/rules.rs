@@ -347,7 +347,7 @@ fn certificate_cause(next: &NextStartConfig, expected: &ExpectedMemberState<'_>)
     });
     let wrong_usage = next.server_only_certificate.as_ref().filter(|_| expected.has_peers).map(|path| {
         (
-            format!("its peers reject {path}, which lacks the usage clientAuth"),
+            format!("the peer certificate {path} lacks the usage clientAuth"),
             "Install a certificate with serverAuth and clientAuth",
         )
     });

@@ -319,13 +319,23 @@ fn guess_gives_way_to_a_suspect_change_or_to_an_earlier_cause() {
     use crate::monitoring::changes::{Difference, Differences, Topic};
     let changed = |name: &str| {
         let (topic, name, file) = (Topic::Service, name.into(), String::new());
-        let fact = Difference { topic, name, before: None, after: None, file, at: None, is_pending: false, rank: 100 };
+        let fact = Difference {
+            topic,
+            name,
+            before: None,
+            after: None,
+            file,
+            at: Some(Timestamp(0)),
+            is_pending: false,
+            rank: 100,
+        };
         Differences { facts: vec![fact], ..Differences::default() }
     };
     let seen =
         Differences { earlier_cause: Some((Timestamp(0), "flock has its data".into())), ..Differences::default() };
     let failure = UnitFailure { start_timeout: Some("30s".into()), ..UnitFailure::default() };
     let (timeout, crash) = (MemberInspection { failure, ..failed_host(&[]) }, failed_host(&[]));
+    let damaged = MemberInspection { data: Some(Data::Damaged("WAL not found".into())), ..failed_host(&[]) };
     let repair = Remedy::Repair(Repair::RemoveStartTimeout);
 
     for (host, differences, expected) in [
@@ -333,6 +343,8 @@ fn guess_gives_way_to_a_suspect_change_or_to_an_earlier_cause() {
         (&timeout, changed("TimeoutStartSec"), (Kind::SlowStart, repair)),
         (&timeout, changed("IPAddressDeny"), (Kind::Unknown, Remedy::Manual)),
         (&timeout, seen, (Kind::Unknown, Remedy::Manual)),
+        (&damaged, changed("LimitNOFILE"), (Kind::DataDamaged, Remedy::Replace)),
+        (&damaged, changed("wal-dir"), (Kind::Unknown, Remedy::Manual)),
         (&crash, Differences::default(), (Kind::Unknown, Remedy::Start)),
         (&crash, changed("MemoryMax"), (Kind::Unknown, Remedy::Manual)),
     ] {
@@ -340,4 +352,13 @@ fn guess_gives_way_to_a_suspect_change_or_to_an_earlier_cause() {
         member.set_differences(differences);
         assert_eq!((member.causes[0].kind, member.causes[0].remedy.clone()), expected, "{member:?}");
     }
+}
+
+#[test]
+fn service_that_hangs_before_it_opens_the_database_is_not_stopped() {
+    let failure = UnitFailure { is_starting: true, blocked_in: Some("pipe_write".into()), ..UnitFailure::default() };
+    let cause = diagnose(&MemberInspection { state: SurvivorState::Running, failure, ..failed_host(&[]) }).remove(0);
+
+    assert_eq!((cause.kind, &cause.remedy), (Kind::Unknown, &Remedy::Manual));
+    assert!(cause.evidence.contains("“pipe_write”"), "{cause:?}");
 }

@@ -106,6 +106,7 @@ impl ProbeOutput {
             selinux_denial: self.selinux_denial(),
             is_mounted_since_start: self.has("mounted_since_start"),
             is_restarting,
+            blocked_in: self.all("waits").find(|channel| is_unusual_wait(channel)).map(str::to_owned),
             is_starting: self.get("sub_state") == "start",
             start_timeout: self.all("start_timeout").next().map(str::to_owned),
             result: properties(self.get("unit"), "Result=").collect(),
@@ -132,6 +133,12 @@ impl ProbeOutput {
             largest: self.get("largest").lines().filter_map(file).collect(),
         })
     }
+}
+
+/// Go's threads, and a shell that runs etcd, normally sleep in these kernel functions.
+fn is_unusual_wait(channel: &str) -> bool {
+    channel.len() > 1
+        && !["futex", "poll", "sleep", "do_wait", "sigsuspend"].iter().any(|usual| channel.contains(usual))
 }
 
 fn properties<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
