@@ -55,7 +55,7 @@ fn event_lines(changes: &[(String, Vec<Change>)], operations: &[OperationSpan]) 
         changes.iter().for_each(|change| by_author.entry(author(change, operations)).or_default().push(change.into()));
 
         for (author, differences) in by_author {
-            for (_, line) in Detail::of_differences(member, &differences, "") {
+            for (_, line) in Detail::of_differences(member, &Difference::distinct(&differences), "") {
                 let is_same =
                     |known: &Detail| (&known.topic, &known.text, &known.file) == (&line.topic, &line.text, &line.file);
                 match lines.iter_mut().find(|(other, known)| *other == author && is_same(known)) {
@@ -116,6 +116,7 @@ impl Monitoring {
                 changes.push((member.name.clone(), profile.update(reading, health(&member.name))));
             }
         }
+        changes.sort_by(|a, b| a.0.cmp(&b.0));
         tx.set_profiles(&record.id, &profiles).await?;
 
         let earliest: Option<Timestamp> = changes.iter().flat_map(|(_, all)| all).map(|change| change.not_before).min();

@@ -23,6 +23,8 @@ const MAX_FACTS_PER_TOPIC: usize = 300;
 
 /// Changes with each user, role and password.
 pub const AUTH_REVISION: &str = "the list of users and roles";
+/// The value of an optional fact whose subject does not exist.
+pub const MISSING: &str = "missing";
 pub const BOOT_ID: &str = "the boot ID";
 
 /// A group of facts that is read completely or not at all.
@@ -34,7 +36,7 @@ pub enum Topic {
     Environment,
     /// The unit, the pod's manifest or the Compose file.
     Service,
-    /// systemd's defaults for all units, including their environment.
+    /// systemd's defaults for all units, including their environment, and the units that etcd's is tied to.
     Systemd,
     Certificates,
     /// The environment and the limits of the running process.
@@ -56,7 +58,7 @@ impl Topic {
             Self::Settings => "settings",
             Self::Environment => "environment",
             Self::Service => "service definition",
-            Self::Systemd => "systemd defaults",
+            Self::Systemd => "systemd",
             Self::Certificates => "certificates",
             Self::Process => "process",
             Self::Files => "files",
@@ -89,13 +91,16 @@ pub struct Fact {
     pub fingerprint: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub file: String,
+    /// The fact is read only while the configuration names its subject, so its absence means nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_optional: bool,
 }
 
 impl Fact {
     pub fn new(visible: &str, complete: &str, file: &str, fingerprint: Fingerprint<'_>) -> Self {
         let value: String = visible.chars().take(MAX_VALUE_CHARS).collect();
         let fingerprint = if value == complete { String::new() } else { fingerprint(complete) };
-        Self { value, fingerprint, file: file.to_owned() }
+        Self { value, fingerprint, file: file.to_owned(), is_optional: false }
     }
 
     fn is_same(&self, other: &Self) -> bool {
@@ -105,7 +110,7 @@ impl Fact {
 }
 
 fn are_same(a: Option<&Fact>, b: Option<&Fact>) -> bool {
-    a.zip(b).map_or(a.is_none() == b.is_none(), |(a, b)| a.is_same(b))
+    a.zip(b).map_or_else(|| a.or(b).is_none_or(|only| only.is_optional), |(a, b)| a.is_same(b))
 }
 
 pub type Facts = BTreeMap<Topic, BTreeMap<String, Fact>>;

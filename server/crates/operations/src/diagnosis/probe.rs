@@ -298,10 +298,16 @@ fn named_files(config: &MemberConfig) -> Vec<&str> {
     config.settings().iter().flat_map(|(name, value)| files_in(name, value)).collect()
 }
 
-/// The binary and the files that the settings name, as paths on the host.
+/// The programs and directories of the unit, and the files that the settings name, as paths on the host. A log counts by its directory.
 pub(super) fn opened_paths(config: &MemberConfig) -> Vec<String> {
-    let named = named_files(config).into_iter().filter_map(|path| config.host_path(path));
-    named.chain((!config.is_containerized()).then(|| config.outside_sandbox().binary)).collect()
+    let log_directories = log_files(config).filter_map(|path| Some(path.rsplit_once('/')?.0));
+    let named = named_files(config).into_iter().chain(log_directories).filter_map(|path| config.host_path(path));
+
+    let names_paths = |name: &str| ["Exec", "Directory", "Path"].iter().any(|part| name.contains(part));
+    let directives = config.directives().directives.into_iter().filter(|(name, _)| names_paths(name));
+    let programs = directives
+        .filter_map(|(_, (line, _))| Some(line.split(' ').next()?.trim_start_matches(['-', '+', '!']).to_owned()));
+    named.chain(programs).chain((!config.is_containerized()).then(|| config.outside_sandbox().binary)).collect()
 }
 
 fn running_member(

@@ -89,7 +89,7 @@ impl Planner {
             if let Ok(Some((is_enabled, revision))) = auth {
                 let state = redactor.text("the state", if is_enabled { "enabled" } else { "disabled" }, "");
                 reading.add(Topic::Authentication, [state, redactor.hidden(AUTH_REVISION, &revision.to_string(), "")]);
-            } else {
+            } else if view.leader.is_some() {
                 reading.unread.push(Topic::Authentication.label().into());
             }
         }

@@ -1,7 +1,7 @@
 //! Ranks a member's changes and new log messages by how likely they explain a failure.
 
 use super::profile::{DAY, MINUTE, Stage};
-use super::{BOOT_ID, Change, Fact, Facts, Message, Profile, Reading, Topic, are_same, compare};
+use super::{BOOT_ID, Change, Fact, Facts, MISSING, Message, Profile, Reading, Topic, are_same, compare};
 use crate::Timestamp;
 use crate::clusters::ClusterMemberRecord;
 use crate::names::split_url;
@@ -64,13 +64,18 @@ impl Difference {
         Self {
             topic,
             name: name.to_owned(),
-            before: before.map(|fact| fact.value.clone()),
-            after: after.map(|fact| fact.value.clone()),
+            before: before.map(|fact| fact.value.clone()).filter(|value| value != MISSING),
+            after: after.map(|fact| fact.value.clone()).filter(|value| value != MISSING),
             file: after.or(before).map(|fact| fact.file.clone()).unwrap_or_default(),
             at: None,
             is_pending: false,
             rank: rank + weight,
         }
+    }
+
+    /// Leaves out the differences that only repeat another one.
+    pub fn distinct(all: &[Self]) -> Vec<Self> {
+        all.iter().filter(|difference| !all.iter().any(|other| says_more(other, difference))).cloned().collect()
     }
 
     /// Whether the member has never been seen to work with this value.
@@ -164,8 +169,7 @@ impl Differences {
         }
 
         self.unchanged.retain(|topic| self.facts.iter().all(|difference| difference.topic != *topic));
-        let all = self.facts.clone();
-        self.facts.retain(|difference| !all.iter().any(|other| says_more(other, difference)));
+        self.facts = Difference::distinct(&self.facts);
         self
     }
 }

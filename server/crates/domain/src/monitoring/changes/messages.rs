@@ -6,11 +6,17 @@ use crate::monitoring::diagnosis::{LogLine, is_fatal_text, split_line};
 use crate::redaction::key_data::redact_log_lines;
 use serde::{Deserialize, Serialize};
 
-/// An extended regular expression for all lines except etcd's informational ones.
-pub const LOG_PATTERN: &str = r#"^[^{]|"level":"(warn|error|dpanic|panic|fatal)""#;
+/// An extended regular expression for the lines that [`messages`] reads.
+pub const LOG_PATTERN: &str =
+    r#"^[^{]|"level":"(warn|error|dpanic|panic|fatal)"|received signal|starting an etcd server"#;
 
 /// What etcd and systemd log during any outage or any start. Such a message says nothing about the cause.
-const COMMONPLACE_PHRASES: [&str; 27] = [
+const COMMONPLACE_PHRASES: [&str; 32] = [
+    "closed TCP streaming",
+    "failed to find remote peer",
+    "leadership transfer failed",
+    "server is stopping",
+    "the data-dir used by this member must be removed",
     "connection refused",
     "connection reset",
     "broken pipe",
@@ -64,10 +70,14 @@ pub struct Message {
 /// `log` is in order of time.
 pub fn messages(log: &[(Timestamp, LogLine)], fingerprint: Fingerprint<'_>) -> Vec<Message> {
     let texts = redact_log_lines(&Vec::from_iter(log.iter().map(|(_, line)| line.text.as_str())));
-    let mut all: Vec<Message> = Vec::new();
+    let (mut all, mut is_stopping) = (Vec::<Message>::new(), false);
 
     for ((at, line), text) in log.iter().zip(texts) {
-        if text.starts_with(char::is_whitespace) {
+        // An orderly stop logs warnings that a running member never does.
+        is_stopping |= text.contains("received signal");
+        is_stopping &=
+            !text.contains("starting an etcd server") && !text.starts_with("Start") && !text.contains(".service: ");
+        if is_stopping || text.starts_with(char::is_whitespace) {
             continue;
         }
         let (level, message, error) = split_line(&LogLine { text, ..*line });
@@ -83,6 +93,9 @@ pub fn messages(log: &[(Timestamp, LogLine)], fingerprint: Fingerprint<'_>) -> V
         }
 
         let text = without_quotations(&message);
+        // A TLS error can end with the failure of a lookup.
+        let is_commonplace =
+            COMMONPLACE_PHRASES.iter().any(|phrase| complete.contains(phrase)) && !complete.contains("tls: ");
         all.push(Message {
             signature,
             error: if text == message { error } else { complete.trim().to_owned() },
@@ -91,7 +104,7 @@ pub fn messages(log: &[(Timestamp, LogLine)], fingerprint: Fingerprint<'_>) -> V
             first_at: *at,
             last_at: *at,
             is_severe: matches!(level.as_str(), "error" | "fatal" | "panic" | "dpanic") || is_fatal_text(&message),
-            is_commonplace: COMMONPLACE_PHRASES.iter().any(|phrase| complete.contains(phrase)),
+            is_commonplace,
         });
     }
     all

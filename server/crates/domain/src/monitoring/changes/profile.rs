@@ -34,7 +34,7 @@ pub(super) enum Stage {
     /// The running process started before the change.
     Pending,
     Applied,
-    /// The member has been healthy with the change since this time.
+    /// All members have been healthy with the change since this time.
     Worked(Timestamp),
 }
 
@@ -184,7 +184,7 @@ impl Profile {
             if change.stage == Stage::Pending && (has_restarted || !change.topic.applies_at_start()) {
                 change.stage = Stage::Applied;
             }
-            if change.stage == Stage::Applied && health != Health::Down {
+            if change.stage == Stage::Applied && health >= Health::Failing {
                 change.stage = Stage::Worked(reading.at);
             }
         }

@@ -128,6 +128,20 @@ fn topic_that_was_not_read_is_neither_changed_nor_unchanged() {
 }
 
 #[test]
+fn path_that_is_no_longer_read_is_not_gone() {
+    let with_path = |minute, value: Option<&str>| {
+        let mut reading = reading(minute, None, &[]);
+        reading.add(Topic::Files, value.map(|value| ("/key".to_owned(), Fact { is_optional: true, ..fact(value) })));
+        reading
+    };
+    for (value, expected) in [(None, vec![]), (Some(MISSING), vec!["/key 600 -".to_owned()])] {
+        let mut profile = Profile::default();
+        profile.update(&with_path(0, Some("600")), Well);
+        assert_eq!(listed(&evidence(&mut profile, &with_path(1, value), Down)), expected);
+    }
+}
+
+#[test]
 fn hidden_value_is_compared_by_its_fingerprint_unless_the_key_has_changed() {
     let hidden = |value, fingerprint: Fingerprint<'_>| Fact::new("<hidden>", value, "", fingerprint);
     let original = hidden("s3cret", &fingerprint);
@@ -150,6 +164,8 @@ fn message_is_quoted_once_without_its_variable_fields() {
         (4, "goroutine 1 [running]:"),
         (4, "main.run(0xc000, 0x1)"),
         (4, "\t/src/main.go:1 +0x1"),
+        (5, r#"{"level":"info","msg":"received signal; shutting down"}"#),
+        (5, r#"{"level":"warn","msg":"a warning of every stop"}"#),
         (5, "Started etcd.service - etcd."),
     ];
 

@@ -45,7 +45,7 @@ impl Detail {
         if !self.values.is_empty() {
             line += &format!(" ({})", self.values);
         }
-        if !self.file.is_empty() {
+        if !self.text.contains(&self.file) {
             line += &format!(" in {}", self.file);
         }
         line
@@ -80,7 +80,11 @@ impl Finding {
     /// The number of details that a page shows without a click.
     pub fn open_details(&self) -> usize {
         let has_differences = self.details.first().is_some_and(|first| !first.topic.is_empty());
-        if self.cause.map_or(has_differences, CauseKind::is_guess) { self.details.len().min(3) } else { 0 }
+        if self.cause.filter(|cause| *cause != CauseKind::Stopped).map_or(has_differences, CauseKind::is_guess) {
+            self.details.len().min(3)
+        } else {
+            0
+        }
     }
 
     /// The title without the ID of an operation, which means nothing to a reader.
@@ -161,7 +165,10 @@ impl Finding {
     /// Members with the same evidence share a line.
     pub(super) fn add_detail(&mut self, detail: Detail) {
         match self.details.iter_mut().find(|known| known.text == detail.text) {
-            Some(known) => known.members.extend(detail.members),
+            Some(known) => {
+                known.members.extend(detail.members);
+                known.members.sort();
+            }
             None if detail.text.is_empty() => {}
             None => self.details.push(detail),
         }

@@ -8,7 +8,7 @@ use crate::error::CallError;
 use crate::survivor;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::monitoring::changes::{BOOT_ID, Fact, Reading, Topic};
+use quorate_domain::monitoring::changes::{BOOT_ID, Fact, MISSING, Reading, Topic};
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,8 @@ pub(super) struct HostFacts {
     /// The hosts and ports in the members' URLs.
     hosts: BTreeSet<String>,
     ports: BTreeSet<u16>,
+    paths: BTreeSet<String>,
+    user: String,
     clock_offset_millis: i64,
 }
 
@@ -74,14 +76,19 @@ impl HostFacts {
         let mut paths = vec![format!("{data}/member/snap/db"), wal.clone()];
         paths.extend(config.into_iter().flat_map(opened_paths));
         let paths = paths.iter().flat_map(|path| Path::new(path).ancestors()).filter_map(Path::to_str);
+        let paths: BTreeSet<String> = paths.filter(|path| path.starts_with('/')).map(str::to_owned).collect();
 
         let pid = inspected.facts.pid.filter(|_| member.diagnosis.running).unwrap_or(0).to_string();
-        let user = config.filter(|config| !config.is_containerized()).map_or("root", |config| &config.user);
-        let command = Command::script(SCRIPT, &[&pid, user, data, &wal, &firewall::pattern(&hosts, &ports), &names]);
-        let command = command.args(BTreeSet::from_iter(paths.filter(|path| path.starts_with('/'))));
+        let user = config.filter(|config| !config.is_containerized()).map_or("root", |config| &config.user).to_owned();
+        let layout = &member.record.layout;
+        let unit = if layout.is_containerized() { "" } else { layout.unit.as_str() };
+        // A unit that the console cannot interpret is the most likely one to have changed.
+        let needs_files = if config.is_none() && !unit.is_empty() { "files" } else { "" };
+        let arguments = [&pid, &user, data, &wal, &firewall::pattern(&hosts, &ports), &names, unit, needs_files];
+        let command = Command::script(SCRIPT, &arguments).args(&paths);
 
         let output = ProbeOutput::parse(&host.run_ok(command.root().deadline(TIMEOUT)).await?.text());
-        Ok(Self { output, hosts, ports, clock_offset_millis: inspected.facts.clock_offset_millis })
+        Ok(Self { output, hosts, ports, paths, user, clock_offset_millis: inspected.facts.clock_offset_millis })
     }
 
     pub fn add_to(&self, reading: &mut Reading, redactor: Redactor<'_>) {
@@ -93,8 +100,9 @@ impl HostFacts {
                 .extend(at.ok().filter(|_| !reading.file_times.contains_key(path)).map(|at| (path.to_owned(), at)));
         }
 
+        self.add_unit(reading, redactor);
         self.add_process(reading, redactor);
-        reading.add(Topic::Systemd, self.systemd_defaults(redactor));
+        reading.add(Topic::Systemd, self.systemd_defaults(redactor).into_iter().chain(self.related_units(redactor)));
         reading.add(Topic::Files, self.files(redactor).into_iter().chain(self.unusual_entries(redactor)));
         reading.add(Topic::Mounts, self.mounts(redactor));
         reading.add(Topic::Names, self.names(redactor));
@@ -117,6 +125,19 @@ impl HostFacts {
     /// The output of `grep -H`, as pairs of a file and a line.
     fn file_lines(&self, key: &'static str) -> impl Iterator<Item = (&str, &str)> {
         self.output.get(key).lines().filter_map(|line| line.split_once(':'))
+    }
+
+    fn add_unit(&self, reading: &mut Reading, redactor: Redactor<'_>) {
+        let lines = Vec::from_iter(self.file_lines("unit_files"));
+        let mut all = Directives::default();
+        for file in lines.chunk_by(|a, b| a.0 == b.0) {
+            all.add_unit_file(file[0].0, &Vec::from_iter(file.iter().map(|(_, line)| *line)).join("\n"));
+        }
+
+        if !all.directives.is_empty() {
+            reading.add(Topic::Service, files::directives(&all.directives, redactor));
+            reading.unread.retain(|label| label != Topic::Service.label());
+        }
     }
 
     fn add_process(&self, reading: &mut Reading, redactor: Redactor<'_>) {
@@ -172,35 +193,53 @@ impl HostFacts {
         files::variables(&all.variables, redactor).chain(files::directives(&all.directives, redactor)).collect()
     }
 
-    fn files(&self, redactor: Redactor<'_>) -> Facts {
-        let targets: BTreeMap<&str, [&str; 3]> =
-            self.table("targets").map(|[path, rest @ ..]: [&str; 4]| (path, rest)).collect();
-        let mut facts = vec![redactor.text("etcd's account", self.output.get("account").trim(), "")];
+    /// The services that can stop etcd or keep it from starting. Their own files can declare that.
+    fn related_units(&self, redactor: Redactor<'_>) -> Facts {
+        let relations = self.output.get("relations").lines().filter_map(|line| line.split_once('='));
+        let units = self.output.get("related").split("\n\n").filter_map(|block| {
+            let property = |name| block.lines().find_map(|line| line.strip_prefix(name));
+            let (unit, state) = (property("Id=")?, property("ActiveState=")?);
+            let (relation, _) = relations.clone().find(|(_, units)| units.split(' ').any(|other| other == unit))?;
+            Some(redactor.text(format!("{relation}={unit}"), state, ""))
+        });
+        units.collect()
+    }
 
-        for [path, kind, _, _, size, _, link] in self.table("files") {
-            let target =
-                targets.get(path).map(|[owner, mode, label]| format!("{owner} {mode} {}", label.trim_matches('?')));
-            let link = link.split_once(" -> ").map(|(_, target)| format!("a link to {target}"));
-            let Some(value) = target.into_iter().chain(link).reduce(|target, link| format!("{link}, {target}")) else {
+    fn files(&self, redactor: Redactor<'_>) -> Facts {
+        let targets = BTreeMap::from_iter(self.table::<4>("targets").map(|[path, rest @ ..]| (path, rest)));
+        let entries = BTreeMap::from_iter(self.table::<7>("files").map(|[path, rest @ ..]| (path, rest)));
+        let attributes = self.output.get("attributes").lines().filter_map(|line| line.split_once(' '));
+        let attributes = BTreeMap::from_iter(attributes.map(|(flags, path)| (path, flags)));
+
+        let mut facts =
+            vec![redactor.text(format!("the account {}", self.user), self.output.get("account").trim(), "")];
+        for path in self.paths.iter().map(String::as_str) {
+            let Some([kind, _, _, size, _, quoted]) = entries.get(path) else {
+                facts.push(redactor.text(path, MISSING, ""));
                 continue;
             };
+            let has_flag = |flag| attributes.get(path).is_some_and(|flags| flags.contains(flag));
+            let properties = [
+                quoted.split_once(" -> ").map(|(_, target)| format!("a link to {target}")),
+                targets.get(path).map(|[owner, mode, label]| format!("{owner} {mode} {}", label.trim_matches('?'))),
+                has_flag('i').then(|| "immutable".into()),
+                has_flag('a').then(|| "append-only".into()),
+                (*size == "0" && kind.starts_with("regular")).then(|| "empty".into()),
+                (kind.starts_with("regular") && path.ends_with("/etcd")).then(|| format!("{size} bytes")),
+            ];
 
             // The time of a directory or of the database changes with its content.
-            let file = if kind == "directory" || path.ends_with("/snap/db") { "" } else { path };
-            facts.push(redactor.text(format!("the owner, mode or type of {path}"), value.trim(), file));
-            if kind == "regular file" && path.ends_with("/etcd") {
-                facts.push(redactor.text(format!("the size of {path}"), size, path));
-            }
+            let file = if *kind == "directory" || path.ends_with("/snap/db") { "" } else { path };
+            facts.push(redactor.text(
+                path,
+                &squeezed(&Vec::from_iter(properties.into_iter().flatten()).join(" ")),
+                file,
+            ));
         }
 
-        for (flags, path) in self.output.get("attributes").lines().filter_map(|line| line.split_once(' ')) {
-            let flags =
-                [('i', "immutable"), ('a', "append-only")].into_iter().filter(|(flag, _)| flags.contains(*flag));
-            facts.extend(flags.map(|(_, flag)| redactor.text(format!("the {flag} attribute of {path}"), "", "")));
-        }
         let contents = self.output.get("contents").lines().filter_map(|line| line.split_once("  "));
         facts.extend(contents.map(|(hash, path)| redactor.hidden(format!("the content of {path}"), hash, path)));
-        facts
+        facts.into_iter().map(optional).collect()
     }
 
     /// The entries of the data directory that etcd does not create in normal operation.
@@ -224,7 +263,10 @@ impl HostFacts {
             };
             (!is_usual).then(|| redactor.text(path, kind, ""))
         });
-        unusual.take(20).collect()
+        let all: Facts = unusual.collect();
+        let is_outermost =
+            |path: &str| !all.iter().any(|(other, _)| other != path && Path::new(path).starts_with(other));
+        all.iter().filter(|(path, _)| is_outermost(path)).take(20).cloned().collect()
     }
 
     fn mounts(&self, redactor: Redactor<'_>) -> Facts {
@@ -307,10 +349,9 @@ impl HostFacts {
             let file = if listed.contains(name) { "/etc/hosts" } else { "" };
             values.insert((format!("the address of {name}"), file), addresses.collect());
         }
-        values
-            .into_iter()
-            .map(|((name, file), words)| redactor.text(name, &Vec::from_iter(words).join(" "), file))
-            .collect()
+        let facts =
+            values.into_iter().map(|((name, file), words)| redactor.text(name, &Vec::from_iter(words).join(" "), file));
+        facts.map(|fact| if fact.0.starts_with("the address of") { optional(fact) } else { fact }).collect()
     }
 
     fn kernel(&self, redactor: Redactor<'_>) -> Facts {
@@ -333,6 +374,10 @@ impl HostFacts {
         };
         values.chain(memory).chain([redactor.text("the clock", clock, "")]).collect()
     }
+}
+
+fn optional((name, fact): (String, Fact)) -> (String, Fact) {
+    (name, Fact { is_optional: true, ..fact })
 }
 
 fn squeezed(text: &str) -> String {

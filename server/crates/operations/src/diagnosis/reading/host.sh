@@ -1,11 +1,11 @@
 #!/bin/sh
 # Prints NUL-terminated key=value records about what etcd runs with on this host. Changes nothing.
 # Arguments: etcd's PID or 0, its user, its data and WAL directories, a pattern for firewall rules, the host names to
-# resolve, and the paths that etcd opens.
-# shellcheck disable=SC2086 # $names is a list of words.
+# resolve, the unit, `files` if its files are needed, and the paths that etcd opens.
+# shellcheck disable=SC2086 # Lists of words.
 export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"
-pid=$1 user=$2 data=$3 wal=$4 rules=$5 names=$6
-shift 6
+pid=$1 user=$2 data=$3 wal=$4 rules=$5 names=$6 unit=$7 needs_files=$8
+shift 8
 exec 2>/dev/null
 key() { printf '\000%s=' "$1"; }
 
@@ -37,9 +37,17 @@ for file in /etc/systemd/system.conf /usr/lib/systemd/system.conf.d/*.conf /etc/
 done
 key configuration
 grep -Hsv -m 500 '^[[:space:]]*\(#\|$\)' $configuration
+related=${unit:+$(systemctl show --property=Conflicts,ConflictedBy,Requires,Requisite,BindsTo,PartOf,TriggeredBy -- "$unit")}
+key relations
+echo "$related"
+key related
+echo "$related" | grep -oE '[^ =]+\.(service|timer|path)' | xargs -r systemctl show --property=Id,ActiveState --
+unit_files=${needs_files:+$(systemctl show --property=FragmentPath,DropInPaths --value -- "$unit")}
+key unit_files
+[ -z "$unit_files" ] || grep -Hs '' $unit_files
 
 key files
-stat --printf='%n\t%F\t%U:%G\t%a\t%s\t%.3Z\t%N\n' -- "$@" $configuration
+stat --printf='%n\t%F\t%U:%G\t%a\t%s\t%.3Z\t%N\n' -- "$@" $configuration $unit_files
 key targets
 stat -L --printf='%n\t%U:%G\t%a\t%C\n' -- "$@"
 key attributes
