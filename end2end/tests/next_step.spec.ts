@@ -85,6 +85,27 @@ test("a failed member is repaired with primary buttons @phone @soak", async ({ p
   await expect(banner(page).getByText("Member down")).toHaveCount(0);
 });
 
+test("an unknown failure shows what has changed @phone @soak", async ({ page, console: server, cluster }) => {
+  const failed = cluster.hosts[2];
+  const dropIn = "/etc/systemd/system/etcd.service.d/limit.conf";
+  await server.api.post(`/clusters/${cluster.id}/diagnosis`);
+  onHost(failed.number, `printf '[Service]\\nLimitNOFILE=9\\n' >${dropIn}; systemctl daemon-reload; systemctl restart --no-block etcd`);
+  await logIn(page, server.logins.admin);
+  await followFromList(page, "the cause is unknown");
+
+  await expect(banner(page).getByText(dropIn)).toBeVisible();
+  await expect(banner(page).getByText("Unchanged since")).toBeHidden();
+  await expectNoSidewaysScroll(page);
+  await shots(page, "banner-unknown-cause");
+  await banner(page).getByText("More evidence").first().click();
+  await expect(banner(page).getByText("Unchanged since").first()).toBeVisible();
+
+  onHost(failed.number, `rm ${dropIn}; systemctl daemon-reload; systemctl reset-failed etcd; systemctl restart etcd`);
+  await expect(page.locator(".cluster-health")).toHaveText(HEALTHY, { timeout: 60_000 });
+  await expect(page.locator(".timeline").getByText(dropIn)).toHaveCount(2, { timeout: 60_000 });
+  await shots(page, "timeline-changes");
+});
+
 test("a forgotten lock is ended with primary buttons @phone @soak", async ({ page, console: server, cluster }) => {
   const [host] = cluster.hosts;
   const settings = `/clusters/${cluster.id}/finding-settings`;
