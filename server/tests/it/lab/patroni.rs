@@ -95,6 +95,11 @@ impl Patroni {
         self.assert_primary_uninterrupted().await;
     }
 
+    pub(super) fn signal(&self, name: &str) {
+        let pid = self.patroni_process.as_ref().expect("Patroni runs").id();
+        run(Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]));
+    }
+
     pub(super) fn patronictl(&self, action: &str) {
         run(self.command(self.bin_dir.join("patronictl")).args(["-c", "patroni.yml", action, "--wait"]));
     }

@@ -1,12 +1,15 @@
 //! Hosts whose tools, clocks or users differ from the lab's defaults.
 
-use super::{TLS_LAYOUT, YAML_LAYOUT};
+use super::{CURRENT_LAYOUT, TLS_LAYOUT, YAML_LAYOUT};
 use crate::lab::LabEnv;
+use crate::lab::TIMEOUT;
 use crate::lab::cluster::LabCluster;
 use crate::lab::containers_fixture::ContainerCluster;
+use crate::lab::patroni::Patroni;
 use crate::support::assert_contains_all;
 use quorate_testkit::etcd::ETCD_3_6;
 use quorate_testkit::json::ValueExt;
+use quorate_testkit::until::until;
 use serde_json::json;
 
 /// Before systemd 245, `--reverse` with `--lines` skips the newest entries.
@@ -119,4 +122,20 @@ async fn soak_host_keys_are_fetched_if_ssh_keyscan_fails_as_in_fips_mode() {
 
     let env = LabEnv::with_login(1, "ops", &[("PATH", &format!("{}:/usr/bin", programs.path().display()))]).await;
     assert_eq!(env.app.get(&format!("/hosts/{}", env.host_ids[0])).await["contact"]["state"], "ok");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_patroni_that_loses_its_leader_is_reported_until_it_has_one_again() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let endpoints = Vec::from_iter(cluster.env.lab.hosts().iter().map(|host| format!("http://{}:2379", host.address)));
+    let patroni = Patroni::start(Patroni::pypi_bin_dir(&cluster.env.lab), &endpoints, None).await;
+    let is_reported = async || cluster.get("/findings").await.to_string().contains("patroni_leader_lost");
+    // A snapshot compares first, so the console has seen the leader.
+    cluster.take_snapshot().await;
+    assert!(!is_reported().await);
+
+    patroni.signal("STOP");
+    until(3 * TIMEOUT, "the finding", &is_reported).await;
+    patroni.signal("CONT");
+    until(3 * TIMEOUT, "the finding ends", async || !is_reported().await).await;
 }

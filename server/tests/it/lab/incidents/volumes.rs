@@ -77,9 +77,9 @@ async fn soak_member_that_rejoins_without_its_volume_is_reported_until_that_is_a
     cluster.run_script(1, "systemctl restart etcd").await;
     assert!(has_finding().await, "another healthy start accepts nothing");
 
-    let mount = "systemctl stop etcd; rm -r /srv/volume/member; mv /var/lib/etcd/member /srv/volume
-        systemctl restart volume; systemctl start etcd";
-    cluster.run_script(1, mount).await;
+    let manual = include_str!("../../../../../docs/losses.md");
+    let commands = manual.split("```").find(|block| block.contains("mount /dev/sdb")).expect("the commands");
+    cluster.run_script(1, &commands.trim_start_matches("sh").replace("/dev/sdb", "--bind /srv/device")).await;
     assert!(!has_finding().await);
 
     cluster.run_script(1, lose_volume).await;
