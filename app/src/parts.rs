@@ -5,6 +5,7 @@
 //! main module. The server names the page's part in the HTML head, and `hydrate` loads that part first so that the page
 //! hydrates in one pass. If a part fails to load, the browser does a full page load.
 
+use crate::live::ClusterSignal;
 use crate::pages::alerts::Alerts;
 use crate::pages::audit::Audit;
 use crate::pages::auth::login::{Invite, SecondFactorEnrolment, Setup};
@@ -43,7 +44,8 @@ use leptos::prelude::*;
 use leptos::wasm_split::{SplitLoaderError, wasm_split};
 use leptos_router::ChooseView;
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 
 /// A page, and the wasm part that contains its code.
 #[derive(Clone, Copy)]
@@ -120,6 +122,8 @@ pub(crate) enum AdminPage {
     Setup,
     Invite,
     SecondFactorEnrolment,
+    /// Not a page, but only an admin opens it. See [`on_demand`].
+    ConnectionDialog(StoredValue<ClusterSignal>, RwSignal<bool>),
 }
 
 #[wasm_split(keys, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_keys))]
@@ -190,7 +194,31 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::Setup => Setup(),
         AdminPage::Invite => Invite(),
         AdminPage::SecondFactorEnrolment => SecondFactorEnrolment(),
+        AdminPage::ConnectionDialog(view, open) => cluster::connection_dialog(view.get_value(), open),
     })
+}
+
+/// Renders content of the `admin` part inside another page, from the first time that `is_wanted` is true.
+pub(crate) fn on_demand(is_wanted: RwSignal<bool>, content: AdminPage) -> AnyView {
+    let is_loaded = RwSignal::new(false);
+    Effect::new(move |_| {
+        if is_wanted.get() && !is_loaded.get_untracked() {
+            leptos::task::spawn_local(async move {
+                match load_admin().await {
+                    Ok(()) => _ = is_loaded.try_set(true),
+                    // The console was probably upgraded.
+                    Err(_) => _ = window().location().reload(),
+                }
+            });
+        }
+    });
+
+    // A part that is loaded renders without waiting.
+    let render = move || match pin!(admin(content)).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(view) => view.ok(),
+        Poll::Pending => None,
+    };
+    view! { {move || is_loaded.get().then(|| untrack(render)).flatten()} }.into_any()
 }
 
 type WasmPartFuture = Pin<Box<dyn Future<Output = Result<AnyView, SplitLoaderError>>>>;

@@ -29,6 +29,7 @@ mod two_person_rule;
 pub(crate) use activity::ActivityTab;
 pub(crate) use backups::Backups;
 pub(crate) use config::Config;
+pub(crate) use connection::dialog as connection_dialog;
 pub(crate) use logs::Logs;
 pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;

@@ -2,7 +2,7 @@
 
 use super::capabilities::Capabilities;
 use super::findings::Findings;
-use super::{connection, notes};
+use super::notes;
 use crate::components::display::{Icon, Tone};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::hosts::host_choice::unavailable_reason;
@@ -10,6 +10,7 @@ use crate::components::layout::{MenuAction, MenuEntry, menu};
 use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::pages::hosts::{host_state, reachable_hosts};
+use crate::parts::{AdminPage, on_demand};
 use crate::routes;
 use crate::session::Session;
 use leptos::prelude::*;
@@ -49,7 +50,10 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     parts.extend(
         can_configure.then(|| notes::label_and_maintenance_dialogs(view.clone(), labels_open, maintenance_open)),
     );
-    parts.extend(can_run_dangerous.then(|| connection::dialog(view, connection_open)));
+    parts.extend(
+        can_run_dangerous
+            .then(|| on_demand(connection_open, AdminPage::ConnectionDialog(StoredValue::new(view), connection_open))),
+    );
     view! { <div class="page-actions">{parts}</div> }.boxed()
 }
 

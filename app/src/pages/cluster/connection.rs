@@ -17,7 +17,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::{ConnectionMode, MemberView};
 use quorate_domain::hosts::HostSummary;
 
-pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let capabilities = Capabilities::get();
     let content = move || {
         let (id, connection_mode, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
