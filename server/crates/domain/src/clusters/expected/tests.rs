@@ -117,6 +117,15 @@ fn count_is_estimated_between_censuses() {
 }
 
 #[test]
+fn empty_cluster_needs_no_census() {
+    let mut cluster = with_keys(0);
+    let censuses = cluster.censuses;
+    cluster.advance(1);
+    cluster.poll();
+    assert_eq!(cluster.censuses, censuses);
+}
+
+#[test]
 fn own_deletions_are_no_loss_but_excuse_no_others() {
     let mut cluster = with_keys(1000);
     cluster.delete("/app/", 0..500);
