@@ -79,11 +79,12 @@ impl Planner {
         let member_list = view.members.iter().map(|member| {
             let role = if member.role == MemberRole::Voter { "voter" } else { "learner" };
             let value = format!("{role} at {}, with the ID {}", member.peer_urls.join(","), member.id);
-            redactor.text(format!("the member {}", member.name), &value, "")
+            let name = if member.name.is_empty() { "that has never started" } else { &member.name };
+            redactor.text(format!("the member {name}"), &value, "")
         });
         let mut readings: BTreeMap<String, Reading> = readings.into_iter().flatten().collect();
         for reading in readings.values_mut() {
-            if view.leader.is_some() {
+            if view.members.iter().any(|member| !member.poll_failed()) {
                 reading.add(Topic::Members, member_list.clone());
             }
             if let Ok(Some((is_enabled, revision))) = auth {

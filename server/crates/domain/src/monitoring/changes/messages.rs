@@ -11,7 +11,9 @@ pub const LOG_PATTERN: &str =
     r#"^[^{]|"level":"(warn|error|dpanic|panic|fatal)"|received signal|starting an etcd server"#;
 
 /// What etcd and systemd log during any outage or any start. Such a message says nothing about the cause.
-const COMMONPLACE_PHRASES: [&str; 32] = [
+const COMMONPLACE_PHRASES: [&str; 34] = [
+    "request stats",
+    "timed out waiting for read index",
     "closed TCP streaming",
     "failed to find remote peer",
     "leadership transfer failed",

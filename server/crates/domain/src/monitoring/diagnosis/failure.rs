@@ -6,6 +6,8 @@ use super::{
 use crate::backups::snapshots::SurvivorState;
 use crate::monitoring::findings::Severity;
 
+pub(super) const MAYBE_FIXED: &str = ", which may have been fixed since";
+
 /// Log errors whose cause another rule checks directly on the host. If that rule finds nothing, the error is outdated.
 const ERRORS_WITH_HOST_CHECKS: [&str; 7] = [
     "no space left on device",
@@ -168,7 +170,7 @@ fn exit_cause(host: &MemberInspection) -> Cause {
         let evidence = format!("etcd exits with “{line}”, but the console's own check finds no damage");
         Cause::manual(Kind::Unknown, evidence, "If its data is damaged, replace the member from its Actions menu")
     } else if next.is_some_and(|next| next.changed) || (has_host_check && !host.failure.is_restarting) {
-        start(Kind::Unknown, format!("etcd failed with “{line}”, which may have been fixed since"))
+        start(Kind::Unknown, format!("etcd failed with “{line}”{MAYBE_FIXED}"))
     } else {
         let source = next.and_then(|next| trial::source_of(&line, next, None)).map(|source| format!(" ({source})"));
         let evidence = format!("etcd exits with “{line}”{}", source.unwrap_or_default());

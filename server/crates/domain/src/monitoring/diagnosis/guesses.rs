@@ -41,7 +41,8 @@ impl MemberDiagnosis {
                 _ => continue,
             };
             let advice = if suspects.is_empty() { "Check its log" } else { REVERT };
-            *cause = Cause::manual(CauseKind::Unknown, cause.evidence.clone(), advice).with_severity(severity);
+            let evidence = cause.evidence.trim_end_matches(super::failure::MAYBE_FIXED).to_owned();
+            *cause = Cause::manual(CauseKind::Unknown, evidence, advice).with_severity(severity);
         }
         self.differences = differences;
     }

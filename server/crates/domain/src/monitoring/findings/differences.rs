@@ -38,6 +38,11 @@ pub(super) fn add(finding: &mut Finding, observed: &ClusterObservation<'_>) {
     let of_others = others.flat_map(ranked_lines).map(|(rank, line)| (rank + OF_OTHER_MEMBER, line));
     lines.extend(of_others.filter(|(rank, _)| *rank >= MIN_RANK_OF_OTHER_MEMBER));
 
+    // A message that the finding already quotes is repeated only for its error.
+    let is_quoted =
+        |line: &Detail| finding.evidence.contains(quoted_part(line)) && finding.evidence.contains(&line.values);
+    lines.retain(|(_, line)| line.topic != LOG || !is_quoted(line));
+
     insert(finding, in_order(lines));
     for line in affected.iter().filter_map(|member| earlier_cause(member)).chain(coverage(&affected)) {
         finding.add_detail(line);
@@ -46,8 +51,7 @@ pub(super) fn add(finding: &mut Finding, observed: &ClusterObservation<'_>) {
 }
 
 /// The best lines go before the other evidence, except for the error with which etcd has ended.
-fn insert(finding: &mut Finding, mut lines: Vec<(i32, Detail)>) {
-    lines.retain(|(_, line)| line.topic != LOG || !finding.evidence.contains(quoted_part(line)));
+fn insert(finding: &mut Finding, lines: Vec<(i32, Detail)>) {
     let leading = lines.iter().take_while(|(rank, _)| *rank > COMMONPLACE).count();
     let mut lines = lines.into_iter().map(|(_, line)| line).take(MAX_LINES);
 
@@ -70,7 +74,10 @@ fn in_order(mut lines: Vec<(i32, Detail)>) -> Vec<(i32, Detail)> {
             true => known.topic == LOG && quoted_part(known) == quoted_part(&line),
             false => (&known.topic, &known.text, &known.file) == (&line.topic, &line.text, &line.file),
         };
-        match merged.iter_mut().find(|(_, known)| is_same(known)) {
+        // One error is logged by every layer that it passes.
+        let has_same_error =
+            |known: &Detail| line.topic == LOG && !line.values.is_empty() && known.values == line.values;
+        match merged.iter_mut().find(|(_, known)| is_same(known) || has_same_error(known)) {
             Some((_, known)) => known.merge(line),
             None => {
                 let repeats = merged.iter().any(|(_, known)| (known.topic == LOG) == (line.topic == LOG));
@@ -108,7 +115,7 @@ impl Detail {
     /// One line with its rank for each topic and file. `peer` is the reference of the differences without a time.
     pub fn of_differences(member: &str, differences: &[Difference], peer: &str) -> Vec<(i32, Self)> {
         let key =
-            |fact: &Difference| (fact.topic, fact.file.clone(), fact.is_pending, fact.at.is_none(), fact.rank / 40);
+            |fact: &Difference| (fact.topic, fact.file.clone(), fact.is_pending, fact.at.is_none(), fact.rank / 45);
         let mut sorted: Vec<&Difference> = differences.iter().collect();
         sorted.sort_by_key(|fact| (key(fact), Reverse(fact.rank)));
 

@@ -80,7 +80,11 @@ impl Finding {
     /// The number of details that a page shows without a click.
     pub fn open_details(&self) -> usize {
         let has_differences = self.details.first().is_some_and(|first| !first.topic.is_empty());
-        if self.cause.filter(|cause| *cause != CauseKind::Stopped).map_or(has_differences, CauseKind::is_guess) {
+        if self
+            .cause
+            .filter(|cause| !matches!(cause, CauseKind::Stopped | CauseKind::Crash))
+            .map_or(has_differences, CauseKind::is_guess)
+        {
             self.details.len().min(3)
         } else {
             0

@@ -339,3 +339,45 @@ fn member_is_between_two_crashes_for_twenty_seconds() {
         assert_eq!(Cluster::new(3, 2).after(millis).evaluate(candidates).findings[0].code, expected);
     }
 }
+
+#[test]
+fn failure_leads_with_its_error_and_then_with_the_best_change_and_message() {
+    use crate::monitoring::changes::{Difference, Differences, Message, Reference, Topic};
+    let change = |topic, name: &str, rank| {
+        let (name, after, at) = (name.into(), Some("2".into()), Some(Timestamp(0)));
+        Difference { topic, name, before: None, after, file: String::new(), at, is_pending: false, rank }
+    };
+    let message = |text: &str, is_commonplace| {
+        let (signature, text, error, at) = (text.into(), text.into(), String::new(), Timestamp(0));
+        Message { signature, text, error, count: 2, first_at: at, last_at: at, is_severe: false, is_commonplace }
+    };
+    let differences = Differences {
+        reference: Reference::Past(Timestamp(0)),
+        facts: vec![
+            change(Topic::Kernel, "old", 50),
+            change(Topic::Mounts, "other", 100),
+            change(Topic::Settings, "quota", 105),
+        ],
+        messages: vec![message("timeout", true), message("fatal", false), message("unusual", false)],
+        unchanged: vec![Topic::Binary],
+        unread: vec!["firewall".into()],
+        earlier_cause: None,
+    };
+    let cluster = Cluster::new(3, 2).inspected("m3", MemberDiagnosis { differences, ..Default::default() });
+
+    let mut down = finding(Code::MemberDown, "m3", "Down.");
+    down.add_detail(crate::monitoring::findings::Detail::about("m3", "etcd exits with “fatal”"));
+    let lines = Vec::from_iter(cluster.select(down).details.iter().map(|detail| detail.line()));
+    let expected = [
+        "m3: etcd exits with “fatal”",
+        "m3, settings: quota is new (now 2)",
+        "m3, log: “unusual” is new, 2 times",
+        "m3, mounts: other is new (now 2)",
+        "m3, kernel: old is new (now 2)",
+        "m3, log: “timeout” is new, 2 times",
+        "m3: could not read the firewall",
+        "Unchanged since the last healthy inspection, at 1970-01-01 00:00 UTC: binary.",
+    ];
+    assert_eq!(lines, expected);
+    assert_eq!(cluster.select(finding(Code::LowDisk, "m3", "Low.")).details, []);
+}
