@@ -1,7 +1,7 @@
 //! Withdraws a guess that the member's differences contradict.
 
-use super::{Cause, CauseKind, MemberDiagnosis, Remedy, Repair};
-use crate::monitoring::changes::{Difference, Differences};
+use super::{Cause, CauseKind, MemberDiagnosis, Remedy, Repair, log};
+use crate::monitoring::changes::{Difference, Differences, Topic};
 use crate::monitoring::findings::Severity;
 
 const REVERT: &str = "Check the changes in the evidence, and revert the one that is wrong";
@@ -14,14 +14,20 @@ impl MemberDiagnosis {
 
     pub fn set_differences(&mut self, differences: Differences) {
         let suspects: Vec<&Difference> = differences.facts.iter().filter(|fact| fact.is_suspect()).collect();
+        // A new limit, and a slow network with it, agree with a start that times out.
         let has_new_timeout = suspects.iter().any(|fact| fact.name.contains("Timeout"));
-        let has_rival = (!suspects.is_empty() && !has_new_timeout) || differences.earlier_cause.is_some();
+        let agrees =
+            |fact: &&Difference| has_new_timeout && (fact.name.contains("Timeout") || fact.topic == Topic::Network);
+        let has_rival = !suspects.iter().all(agrees) || differences.earlier_cause.is_some();
         let has_error = differences.messages.iter().any(|message| !message.is_commonplace);
 
-        // After a later change, only another start shows whether etcd still fails.
+        // After a crash of the old process, or after a later change, only a start shows whether etcd fails.
+        let inspection = self.input.as_ref().map(|input| &input.inspection);
         let has_failed_with_them = !suspects.is_empty()
             && self.exit.is_none_or(|exit| !exit.deliberate && suspects.iter().all(|fact| fact.at <= Some(exit.at)))
-            && !self.input.as_ref().is_some_and(|input| input.inspection.next.as_ref().is_ok_and(|next| next.changed));
+            && inspection.is_none_or(|host| {
+                log::ends_with_failed_start(&host.log) && !host.next.as_ref().is_ok_and(|next| next.changed)
+            });
 
         // The data can look lost or damaged only because etcd is told to look elsewhere.
         let has_other_directory = suspects.iter().any(|fact| {

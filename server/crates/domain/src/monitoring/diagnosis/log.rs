@@ -89,6 +89,13 @@ pub(super) fn reports_removal(log: &[LogLine]) -> bool {
     recent.any(|line| line.text.contains(REMOVAL_PHRASE))
 }
 
+/// Whether etcd has not served clients since the last start in the log.
+pub(super) fn ends_with_failed_start(log: &[LogLine]) -> bool {
+    let mut recent = log.iter().rev().take_while(|line| !line.text.contains("ready to serve client requests"));
+    // With `Type=notify`, "Started" follows etcd's readiness.
+    recent.any(|line| line.text.starts_with("Starting ") || line.text.contains("starting an etcd server"))
+}
+
 /// Whether systemd gave up the last start because of another unit.
 pub(super) fn ends_with_failed_dependency(log: &[LogLine]) -> bool {
     let mut since_last_start = log.iter().rev().take_while(|line| !line.text.starts_with("Start"));
