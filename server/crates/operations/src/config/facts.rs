@@ -13,6 +13,13 @@ pub(crate) struct Directives {
     pub variables: Assignments,
 }
 
+/// Whether another assignment adds to the directive, instead of replacing it.
+fn is_list(name: &str) -> bool {
+    let parts =
+        "Exec Path File Condition Assert Allow Deny Filter Groups After Before Requi Wants Conflicts Volume Port";
+    parts.split(' ').any(|part| name.contains(part))
+}
+
 impl Directives {
     pub fn add_unit_file(&mut self, path: &str, text: &str) {
         let sections = ["[Unit]", "[Service]", "[Container]", "[Manager]"].into_iter();
@@ -24,10 +31,13 @@ impl Directives {
                 continue;
             }
 
-            // Some directives are lists. For the others, the last word is the one that counts.
             let (values, file) = self.directives.entry(directive.key.clone()).or_default();
             let value = directive.value();
-            *values = if value.is_empty() { value } else { format!("{values} {value}").trim().to_owned() };
+            *values = if value.is_empty() || !is_list(&directive.key) {
+                value
+            } else {
+                format!("{values} {value}").trim().to_owned()
+            };
             path.clone_into(file);
         }
     }
