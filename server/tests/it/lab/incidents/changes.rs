@@ -129,10 +129,11 @@ incidents! {
         layout: TLS_LAYOUT,
         fault: r#"cd /root/client; pem=$(find /etc/etcd -name own.pem); echo extendedKeyUsage=serverAuth >usage
                 openssl x509 -in $pem -noout -ext subjectAltName | tail -n 1 | sed 's/ Address//g; s/^ */subjectAltName=/' >>usage
-                openssl req -new -key ${pem%pem}key -subj /CN=member | openssl x509 -req -extfile usage -CA ca.pem -CAkey ca.key >$pem
+                openssl req -new -key ${pem%pem}key -subj /CN=member | openssl x509 -req -days 90 -extfile usage -CA ca.pem -CAkey ca.key >$pem
                 restart"#,
         evidence: "lacks the usage clientAuth",
+        code: "unreachable",
         fix: "renew_certificates",
-        ..MEMBER_DOWN
+        ..NO_QUORUM
     };
 }
