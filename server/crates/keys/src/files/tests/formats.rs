@@ -91,7 +91,7 @@ fn import_reads_etcdctl_json_streams_consul_json_and_key_value_arrays() {
 fn list_of_records_is_unwrapped_but_a_document_with_a_list_is_not() {
     let route = r#"[{"key": "/apisix/routes/1", "value": {"uri": "/"}}]"#;
     for file in [format!(r#"{{"total": 1, "list": {route}}}"#), format!(r#"{{"list":{route},"total":1}}"#)] {
-        assert_reads(file, AUTO, Json, &[("/apisix/routes/1", r#"{"uri":"/"}"#)], &[]);
+        assert_reads(file, AUTO, Json, &[("/apisix/routes/1", r#"{"uri": "/"}"#)], &[]);
     }
     assert_reads(r#"{"list": [{"port": 1}]}"#, AUTO, JsonMap, &[("/list/0/port", "1")], &[]);
 }
