@@ -118,11 +118,9 @@ fn count_is_estimated_between_censuses() {
 
 #[test]
 fn empty_cluster_needs_no_census() {
-    let mut cluster = with_keys(0);
-    let censuses = cluster.censuses;
-    cluster.advance(1);
-    cluster.poll();
-    assert_eq!(cluster.censuses, censuses);
+    let cluster = with_keys(0);
+    let reading = DataReading { revision: cluster.revision(), log: cluster.log, ..DataReading::default() };
+    assert!(!cluster.record.data.unwrap().needs_census(&reading));
 }
 
 #[test]
