@@ -93,7 +93,7 @@ fn list_of_records_is_unwrapped_but_a_document_with_a_list_is_not() {
     for file in [format!(r#"{{"total": 1, "list": {route}}}"#), format!(r#"{{"list":{route},"total":1}}"#)] {
         assert_reads(file, AUTO, Json, &[("/apisix/routes/1", r#"{"uri": "/"}"#)], &[]);
     }
-    assert_reads(r#"{"list": [{"port": 1}]}"#, AUTO, JsonMap, &[("/list/0/port", "1")], &[]);
+    assert_reads(r#"{"list": [{"port": 1}]}"#, AUTO, JsonMap, &[("/list/0/port", "1")], &[Flattened]);
 }
 
 #[test]
