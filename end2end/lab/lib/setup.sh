@@ -187,6 +187,7 @@ add_current_releases() ( # add_current_releases [VERSION]
   PATH=$PATH:/usr/local/go/bin # sudo resets PATH
   w=$(mktemp -d); trap 'rm -rf "$w"' EXIT
   for module in "$HERE"/etcd/*"${1:-}"/; do
+    [[ -d $module ]] || die "etcd $1 is not pinned in $HERE/etcd"
     v=$(basename "$module"); n=etcd-v$v-linux-$(dpkg --print-architecture)
     [[ ! -e $CACHE/mirror/v$v/SHA256SUMS ]] || continue
     mkdir "$w/$n"
