@@ -26,7 +26,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<P
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
     let mut down_until_renewed = Vec::new();
-    if !survey.context.down_member_names().is_empty() {
+    if survey.context.observation.is_err() || !survey.context.down_member_names().is_empty() {
         let members = planner.inspect_members(&survey.context.record, &Symptoms::default()).await;
         let needs_renewal =
             |member: &InspectedMember| member.diagnosis.causes.iter().any(|cause| cause.remedy == Remedy::Renew);
@@ -43,6 +43,9 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
     plan.checks.retain(|check| check.name == "members_confirmed");
+    if !plan.can_start() && !down_until_renewed.is_empty() {
+        plan.checks = vec![super::tls::locked_out_check("are not usable")];
+    }
     plan.checks.extend(
         survey.unreadable_member_checks(Verdict::Warn, "The member is left out. Renew again when this is fixed"),
     );
@@ -69,7 +72,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         if !work.actions.is_empty() {
             let lane = if down.iter().any(|name| name == node.name()) {
                 Lane::new(node.location(), work)
-            } else if is_working(survey, node) {
+            } else if is_working(survey, node, down_until_renewed) {
                 checked_lane(survey, node, &target, work, &params.token)
             } else {
                 write_and_verify_lane(node, &target, work)
@@ -94,7 +97,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
             Err(check) => plan.checks.push(check),
         }
     }
-    plan.steps.extend(member_steps(survey, lanes));
+    plan.steps.extend(member_steps(survey, lanes, down_until_renewed));
     if plan.steps.is_empty() {
         let message = "there is no certificate to renew";
         let advice = "See the other checks, or the expiry dates on the Security tab";
@@ -121,11 +124,11 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
 }
 
 /// Whether the member serves clients now, so that a bad certificate would do harm.
-fn is_working(survey: &TlsSurvey, node: &Node) -> bool {
+fn is_working(survey: &TlsSurvey, node: &Node, down_until_renewed: &[String]) -> bool {
     match survey.cluster_member(node) {
         Some(member) => member.state.healthy,
         // The console is locked out, perhaps only by its own certificate.
-        None => !survey.has_invalid_member_certificate(),
+        None => !survey.has_invalid_member_certificate() && down_until_renewed.is_empty(),
     }
 }
 
@@ -144,9 +147,9 @@ fn checked_lane(
 }
 
 /// Without a working member, all are renewed together: a restarted member serves no client until there is a quorum.
-fn member_steps(survey: &TlsSurvey, mut lanes: Vec<(&Node, Lane)>) -> Vec<Step> {
+fn member_steps(survey: &TlsSurvey, mut lanes: Vec<(&Node, Lane)>, down_until_renewed: &[String]) -> Vec<Step> {
     let mut steps = Vec::new();
-    if let Some(first) = lanes.iter().position(|(node, _)| is_working(survey, node)) {
+    if let Some(first) = lanes.iter().position(|(node, _)| is_working(survey, node, down_until_renewed)) {
         let (node, lane) = lanes.remove(first);
         let title = format!("Replace the certificates of {} and test new connections", node.name());
         steps.push(Step::new("first_member", title, vec![lane]));
@@ -351,6 +354,16 @@ pub(crate) mod tests {
         let plan = plan_for(&survey, false);
         assert_eq!(keys(&plan), "console first_member members verify");
         assert!(plan.can_start() && plan.checks[0].message.ends_with("not yet valid"), "{:?}", plan.checks);
+    }
+
+    #[test]
+    fn cluster_that_is_down_because_of_unusable_certificates_can_be_renewed() {
+        let survey = unreachable_after_years(0);
+        let cluster = survey.context.record.id.clone();
+        let params = RenewParams { cluster, only_due: false, lifetime_days: None, token: "tok".into() };
+
+        let plan = build_plan(&survey, &params, &["lab1".into(), "lab2".into()]).unwrap();
+        assert_eq!((failure_text(&plan).as_str(), keys(&plan).as_str()), ("", "console members verify"));
     }
 
     #[test]

@@ -135,9 +135,7 @@ impl TlsSurvey {
         let repairs_dates = kind == OperationKind::RenewCertificates && self.has_invalid_certificate();
         if self.is_locked_out() || repairs_dates && self.context.observation.is_err() {
             let state = if self.is_locked_out() { "have expired" } else { "are not yet valid" };
-            let message = format!("etcd does not respond, and certificates {state}");
-            let advice = "The console uses SSH and the members in its inventory";
-            plan.checks = vec![Check::new("members_confirmed", "", Verdict::Warn, message, advice)];
+            plan.checks = vec![locked_out_check(state)];
         }
         Ok(plan)
     }
@@ -170,6 +168,13 @@ impl TlsSurvey {
     pub fn restart_stops_writes(&self) -> bool {
         membership::restart_is_an_outage(&self.context, 0)
     }
+}
+
+/// Replaces the checks that need etcd, if certificates in this `state` are why etcd does not respond.
+pub(super) fn locked_out_check(state: &str) -> Check {
+    let message = format!("etcd does not respond, and certificates {state}");
+    let advice = "The console uses SSH and the members in its inventory";
+    Check::new("members_confirmed", "", Verdict::Warn, message, advice)
 }
 
 async fn read_node(
