@@ -3,6 +3,9 @@
 mod changes;
 mod digest;
 mod impact;
+mod role;
+
+pub use role::StepRole;
 
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::steps::ReversibleActions;
@@ -47,7 +50,12 @@ impl Lane {
 
 impl Step {
     pub fn new(key: impl Into<String>, title: impl Into<String>, lanes: Vec<Lane>) -> Self {
-        Self { key: key.into(), title: title.into(), lanes, skippable: false, confirmation: None }
+        Self { key: key.into(), role: None, title: title.into(), lanes, skippable: false, confirmation: None }
+    }
+
+    #[must_use]
+    pub fn with_role(self, role: StepRole) -> Self {
+        Self { role: Some(role), ..self }
     }
 
     #[must_use]
@@ -62,6 +70,8 @@ impl Step {
 pub struct Step {
     /// An identifier of the step that is stable within the operation kind.
     pub key: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<StepRole>,
     pub title: String,
     pub lanes: Vec<Lane>,
     /// Whether the user may skip the step after it fails.
@@ -90,6 +100,7 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_clusters: Vec<ClusterId>,
     pub hosts: Vec<HostId>,
+    #[serde(deserialize_with = "role::deserialize_steps")]
     pub steps: Vec<Step>,
     pub checks: Vec<Check>,
     pub warnings: Vec<String>,
@@ -168,6 +179,11 @@ impl Plan {
 
     pub fn can_start(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)
+    }
+
+    /// The indexes of the steps with this role.
+    pub fn steps_with(&self, role: StepRole) -> impl DoubleEndedIterator<Item = usize> {
+        self.steps.iter().enumerate().filter(move |(_, step)| step.role == Some(role)).map(|(index, _)| index)
     }
 
     /// Inserts a step that can be rolled back.

@@ -13,6 +13,7 @@ use quorate_domain::operations::plan::{Check, PlanView, StartOutcome, StartReque
 use quorate_domain::operations::{ClaimHolder, OperationAction, OperationKind, OperationParams, Takeover, approval};
 use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
+use quorate_operations::plan::StepRole;
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
 
@@ -349,10 +350,9 @@ fn is_under_two_person_rule(plan: &Plan) -> bool {
 /// Whether a restore or a quorum recovery has closed members to clients that only a later step opens.
 fn keeps_members_closed(operation: &OperationRow) -> bool {
     let Ok(plan) = serde_json::from_str::<Plan>(&operation.plan_json) else { return false };
-    let begun = operation.steps_done as usize + 1;
-    plan.kind().is_some_and(|kind| kind.properties().blocks_snapshots)
-        && plan.steps.iter().take(begun).any(|step| step.key == "close")
-        && plan.steps.iter().skip(begun).any(|step| step.key.starts_with("open_"))
+    let current = operation.steps_done as usize;
+    plan.steps_with(StepRole::Close).any(|close| close <= current)
+        && plan.steps_with(StepRole::Open).any(|open| open > current)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::plan::Plan;
+use crate::plan::{Plan, StepRole};
 use crate::restoring::settings;
 use crate::service;
 use futures::future::join_all;
@@ -172,7 +172,8 @@ impl Planner {
 fn starts(plan: &Plan, member: &ClusterMemberRecord) -> bool {
     let start = service::of(&member.layout).start().pop().map(|action| action.effect);
     plan.steps.iter().any(|step| {
-        let starts_replacement = plan.kind() == Some(OperationKind::ReplaceMember) && step.key.starts_with("start");
+        let starts_replacement =
+            plan.kind() == Some(OperationKind::ReplaceMember) && step.role == Some(StepRole::Start);
         step.lanes.iter().any(|lane| {
             matches!(&lane.location, LaneLocation::Host { id, .. } if member.host.as_ref() == Some(id))
                 && (starts_replacement || lane.actions.iter().any(|action| Some(&action.effect) == start.as_ref()))

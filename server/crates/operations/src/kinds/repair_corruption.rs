@@ -9,7 +9,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SnapshotWork, SpaceCall};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext, alarms};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::restoring::settings::{data_dir, wal_dir};
 use crate::space::{self, FreeDiskSpace};
 use crate::steps::ReversibleActions;
@@ -253,7 +253,8 @@ fn add_rebuild_steps(
             "start",
             format!("Start {name}"),
             [create_data_dir(config, &data_dir), config.service().enable_and_start(true).actions].concat(),
-        ),
+        )
+        .with_role(StepRole::Start),
         membership::catch_up_step(target, &new),
         member_step("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);

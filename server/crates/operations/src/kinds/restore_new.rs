@@ -5,7 +5,7 @@ use super::install_cluster::{self, InstallInspection};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
 use crate::error::PlanError;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::provision::{Provision, ProvisionHost, SurveyedHost, login, same_machine_checks};
 use crate::restoring::{self, InheritedAlarms, RestoredAuth, content_guard, etcdutl};
 use crate::steps::binaries::Release;
@@ -241,9 +241,13 @@ fn steps(
     steps.push(hosts.step("place", "Move the restored data into place", |member_host| {
         with_spec(member_host, &|spec| hosts.place_data_lane(member_host, spec.move_into_place()))
     }));
-    steps.push(hosts.step("start", "Enable and start etcd on all hosts", |member_host| {
-        hosts.start_restored_member_lane(member_host)
-    }));
+    steps.push(
+        hosts
+            .step("start", "Enable and start etcd on all hosts", |member_host| {
+                hosts.start_restored_member_lane(member_host)
+            })
+            .with_role(StepRole::Start),
+    );
     steps.push(install_cluster::agreement_step(target));
     steps.extend(snapshot.content.as_ref().map(|content| {
         let revision = restoring::initial_revision(snapshot, params.bump);
@@ -251,7 +255,7 @@ fn steps(
             target.members.iter().map(|m| content_guard(target, &m.name, snapshot, content, revision)).collect();
         let actions = ReversibleActions { actions: guards, undo: Vec::new() };
         let title = "Verify that every member matches the snapshot";
-        Step::new("content", title, vec![Lane::new(target.location(), actions)])
+        Step::new("content", title, vec![Lane::new(target.location(), actions)]).with_role(StepRole::VerifyContent)
     }));
     let clear = ReversibleActions {
         actions: vec![InheritedAlarms::for_snapshot(snapshot, install.quota.0).clear(target).into()],

@@ -6,7 +6,7 @@ use crate::context::Planner;
 use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation, RestoredData, SnapshotWork};
 use crate::error::PlanError;
 use crate::membership;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::provision::login;
 use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
 use crate::restoring::{RestoredAuth, member_list_check, ports, unregistered_host_check, unusable_config_check};
@@ -116,7 +116,8 @@ fn build_plan(
     let revision = saved.iter().filter_map(|saved| saved.revision).max();
     let steps = steps(record, params, live, &reverts);
     // Clients can write once the members start, and a rollback would silently lose those writes.
-    let start_index = steps.iter().position(|step| step.key == "start").and_then(|index| u32::try_from(index).ok());
+    let start_index =
+        steps.iter().position(|step| step.role == Some(StepRole::Start)).and_then(|index| u32::try_from(index).ok());
     Ok(Plan {
         hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
@@ -269,9 +270,12 @@ fn steps(
         step.skippable = true;
         steps.push(step);
     }
-    steps.push(step_per_member("hold", "Block etcd from starting on every host, even after a reboot", &|revert| {
-        revert.service().reversible_hold(revert.inspection.prior_state())
-    }));
+    steps.push(
+        step_per_member("hold", "Block etcd from starting on every host, even after a reboot", &|revert| {
+            revert.service().reversible_hold(revert.inspection.prior_state())
+        })
+        .with_role(StepRole::Hold),
+    );
     if live.responding_voters.len() > 1 {
         steps.push(step_per_member("stop_followers", "Stop the followers before the leader", &|revert| {
             restore::stop_follower(&target, &revert.member_host.member)
@@ -287,10 +291,13 @@ fn steps(
     steps.push(step_per_member("configure", "Set the pre-restore cluster token", &|revert| {
         revert.config.write(&revert.inspection.config, &params.token)
     }));
-    steps.push(step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
-        actions: revert.service().release_hold_and_start(),
-        undo: [revert.service().hold(), revert.stop()].concat(),
-    }));
+    steps.push(
+        step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
+            actions: revert.service().release_hold_and_start(),
+            undo: [revert.service().hold(), revert.stop()].concat(),
+        })
+        .with_role(StepRole::Start),
+    );
     if target.access.is_some() {
         let call = AuthCall::RenewLogin { restore_token: params.restore_token.clone() };
         let actions = vec![Effect::Auth { cluster: target.clone(), call }.into()];

@@ -8,7 +8,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Issuer, PkiWork};
 use crate::error::PlanError;
 use crate::membership;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::steps::{ReversibleActions, files};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
@@ -64,7 +64,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
         plan.notes.push(format!("In the end, only the new CA remains in {paths}. Trusted now: {subjects}"));
     }
     plan.notes.extend(survey.pki.next.as_ref().map(|ca| format!("The new CA is {}", ca.subject)));
-    let activation = plan.steps.iter().position(|step| step.key == "activate");
+    let activation = plan.steps_with(StepRole::ActivateCa).next();
     plan.point_of_no_return = activation.and_then(|step| u32::try_from(step).ok());
     plan.confirm = (restart_all_at_once || survey.restart_stops_writes()).then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
@@ -202,6 +202,7 @@ impl CaRotation<'_> {
         let console_credentials_action = self.console_credentials_action(Some(CaSlot::Current), &[CaSlot::Current], "");
         let actions = vec![PkiWork::ActivateNextCa.into(), console_credentials_action];
         console_step("activate", "Switch the console to the new CA", actions, Vec::new())
+            .with_role(StepRole::ActivateCa)
     }
 
     fn console_credentials_action(&self, issuer: Option<CaSlot>, trust: &[CaSlot], extra_pem: &str) -> Action {

@@ -4,7 +4,7 @@ use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::effect::{ClusterTarget, Effect, LaneLocation};
 use crate::error::PlanError;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
 use crate::{membership, service};
@@ -122,7 +122,7 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
         Some(Lane { diagnose: vec![service.log_tail_command()], ..lane })
     };
     let lanes: Vec<Lane> = starting.iter().filter_map(lane).collect();
-    if lanes.is_empty() { Vec::new() } else { vec![Step::new("start", "Start etcd", lanes)] }
+    if lanes.is_empty() { Vec::new() } else { vec![Step::new("start", "Start etcd", lanes).with_role(StepRole::Start)] }
 }
 
 #[cfg(test)]

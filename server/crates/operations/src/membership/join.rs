@@ -20,7 +20,7 @@ use super::{ClusterMember, PlanningContext, initial_cluster};
 use crate::certificates::TlsFiles;
 use crate::config::MemberConfig;
 use crate::effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget};
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, StepRole};
 use crate::provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey};
 use crate::service::systemd;
 use crate::steps::ReversibleActions;
@@ -212,7 +212,10 @@ impl JoinPlan {
             // systemd reports a member as active only after it has caught up, so wait only for the WAL here. The
             // catch-up step then waits for up to an hour.
             let start = vec![provision.start_and_wait_for_wal_lane(member_host)];
-            steps.push(Step::new(format!("start_{name}"), format!("Start etcd on {}", member_host.host.name), start));
+            steps.push(
+                Step::new(format!("start_{name}"), format!("Start etcd on {}", member_host.host.name), start)
+                    .with_role(StepRole::Start),
+            );
             steps.push(super::catch_up_step(&after, &member_ref));
             if !leave_as_learner {
                 let promote = MemberCall::Promote(member_ref.clone());

@@ -1,21 +1,19 @@
 //! Compares a plan with the version that the user reviewed.
 
-use super::Plan;
+use super::{Plan, StepRole};
 use crate::render::plan_view;
 use quorate_domain::operations::plan::{Check, PlanStep, PlanView, Verdict};
 use std::collections::BTreeSet;
 
 const MAX_CHANGES: usize = 5;
-/// The key of the step that compares restored members with a verified snapshot.
-const CONTENT_STEP: &str = "content";
 
 impl Plan {
     /// Whether the review still applies: at most, warnings have disappeared. Some come and go with a host's load.
     /// A snapshot's content check may also have ended, which adds a step that only reads.
     pub fn is_covered_by(&self, reviewed: &PlanView) -> bool {
         let mut comparable = Self { checks: reviewed.checks.clone(), ..self.clone() };
-        if let Some(index) = self.steps.iter().position(|step| step.key == CONTENT_STEP)
-            && reviewed.steps.iter().all(|step| step.key != CONTENT_STEP)
+        if let Some(index) = self.steps_with(StepRole::VerifyContent).next()
+            && reviewed.steps.iter().all(|step| step.key != self.steps[index].key)
         {
             comparable.steps.remove(index);
             comparable.point_of_no_return =

@@ -64,10 +64,11 @@ impl Plan {
         self.digest_with_steps(&steps)
     }
 
-    /// The steps without their `WouldRestart` guards and the record of a restore's source. These change no host, and
-    /// plans reviewed in earlier releases lack them.
+    /// The steps without their roles, their `WouldRestart` guards and the record of a restore's source. These change no
+    /// host, and plans reviewed in earlier releases lack them.
     fn steps_without_later_additions(&self) -> Vec<Step> {
         let mut steps = self.steps.clone();
+        steps.iter_mut().for_each(|step| step.role = None);
         for lane in steps.iter_mut().flat_map(|step| &mut step.lanes) {
             lane.actions.retain(|action| {
                 !matches!(action.effect, Effect::Guard { condition: Condition::WouldRestart { .. }, .. })

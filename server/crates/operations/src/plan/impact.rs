@@ -1,6 +1,6 @@
 //! Derives from a plan's effects which members each step interrupts.
 
-use super::{Lane, Plan};
+use super::{Lane, Plan, StepRole};
 use crate::effect::{Action, Condition, Effect, LaneLocation, MemberCall, SpaceCall};
 use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
@@ -15,7 +15,7 @@ impl Plan {
 
         let is_stopped = |member: &&ClusterMemberRecord| match self.kind().map(OperationKind::disruption) {
             // A restore prepares its data while the cluster still serves clients.
-            Some(Disruption::ClusterDown) => self.steps[index + 1..].iter().all(|later| later.key != "hold"),
+            Some(Disruption::ClusterDown) => self.steps_with(StepRole::Hold).all(|hold| hold <= index),
             Some(Disruption::HostsDown) => step.lanes.first().is_some_and(|lane| is_on_host_of(lane, member)),
             _ => step
                 .lanes

@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
 use crate::error::PlanError;
 use crate::observe::Observation;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::steps::ReversibleActions;
 use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::Snapshot;
@@ -123,7 +123,7 @@ impl RestoredAuth {
             let lane =
                 Lane::new(LaneLocation::Console, ReversibleActions { actions: self.store_login, undo: Vec::new() });
             // A new CA resets the credentials.
-            let index = plan.steps.iter().position(|step| step.key == "create_ca").map_or(0, |index| index + 1);
+            let index = plan.steps_with(StepRole::CreateCa).next().map_or(0, |index| index + 1);
             plan.steps.insert(index, Step::new("copy_login", "Store the console's etcd login", vec![lane]));
             plan.point_of_no_return = plan.point_of_no_return.map(|index| index + 1);
         }

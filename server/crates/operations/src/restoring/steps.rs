@@ -11,7 +11,7 @@ use crate::effect::{
     RestoredData, SnapshotRef, SnapshotWork,
 };
 use crate::membership;
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, StepRole};
 use crate::restoring::InheritedAlarms;
 use crate::service::{self, Service};
 use crate::steps::files::{self, Ownership};
@@ -79,15 +79,16 @@ impl RestorePlanBuilder<'_> {
     }
 
     pub fn stop_steps(&self) -> Vec<Step> {
-        let hold =
-            self.step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
+        let hold = self
+            .step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
                 let service = restore.service();
                 restore.lane(
                     service
                         .stop_control_plane(self.token)
                         .then(service.reversible_hold(restore.inspection.prior_state())),
                 )
-            });
+            })
+            .with_role(StepRole::Hold);
         let stop = self.step_per_member("stop", "Stop all members and verify that they have stopped", |restore| {
             restore.lane(ReversibleActions { actions: restore.stop(self.stop_timeout_seconds), undo: Vec::new() })
         });
@@ -107,22 +108,28 @@ impl RestorePlanBuilder<'_> {
         steps.push(self.step_per_member("place", "Move the restored data into place", |restore| {
             restore.lane(restore.spec.move_into_place())
         }));
-        steps.push(self.step_per_member(
-            "close",
-            "Set the new cluster token and restrict client listeners to localhost",
-            |restore| {
-                restore.lane(
-                    restore
-                        .loopback_only_config
-                        .write(&restore.inspection.config, self.token)
-                        .then(self.record_initial_revision()),
-                )
-            },
-        ));
-        steps.push(self.step_per_member("start", "Unblock etcd and start all members", |restore| {
-            let undo = [restore.service().hold(), restore.stop(self.stop_timeout_seconds)].concat();
-            restore.lane(ReversibleActions { actions: restore.service().release_hold_and_start(), undo })
-        }));
+        steps.push(
+            self.step_per_member(
+                "close",
+                "Set the new cluster token and restrict client listeners to localhost",
+                |restore| {
+                    restore.lane(
+                        restore
+                            .loopback_only_config
+                            .write(&restore.inspection.config, self.token)
+                            .then(self.record_initial_revision()),
+                    )
+                },
+            )
+            .with_role(StepRole::Close),
+        );
+        steps.push(
+            self.step_per_member("start", "Unblock etcd and start all members", |restore| {
+                let undo = [restore.service().hold(), restore.stop(self.stop_timeout_seconds)].concat();
+                restore.lane(ReversibleActions { actions: restore.service().release_hold_and_start(), undo })
+            })
+            .with_role(StepRole::Start),
+        );
         steps.push(self.agreement_step());
         steps.extend(self.verify_content_step());
         steps.push(self.inherited.step(&self.partly_open_target(0), self.token));
@@ -207,10 +214,13 @@ impl RestorePlanBuilder<'_> {
         let snapshot = self.snapshot?;
         let content = snapshot.content.as_ref()?;
         let closed = self.partly_open_target(0);
-        Some(self.step_per_member("content", "Verify that every member matches the snapshot", |restore| {
-            let guard = content_guard(&closed, &restore.member_host.member.name, snapshot, content, self.revision);
-            restore.lane(ReversibleActions { actions: vec![guard], undo: Vec::new() })
-        }))
+        Some(
+            self.step_per_member("content", "Verify that every member matches the snapshot", |restore| {
+                let guard = content_guard(&closed, &restore.member_host.member.name, snapshot, content, self.revision);
+                restore.lane(ReversibleActions { actions: vec![guard], undo: Vec::new() })
+            })
+            .with_role(StepRole::VerifyContent),
+        )
     }
 
     /// Opens the members to clients in a rolling restart. The first step waits for the user's confirmation.
@@ -237,7 +247,8 @@ impl RestorePlanBuilder<'_> {
             actions.push(restore.service().restart());
             actions.push(membership::wait_for_agreement(&self.partly_open_target(i + 1), &[]));
             let lane = restore.lane(ReversibleActions { actions, undo: Vec::new() });
-            let step = Step::new(format!("open_{name}"), format!("Open {name} to clients"), vec![lane]);
+            let step = Step::new(format!("open_{name}"), format!("Open {name} to clients"), vec![lane])
+                .with_role(StepRole::Open);
             if i == 0 { step.with_confirmation(self.confirmation()) } else { step }
         };
         let mut control_plane_step =

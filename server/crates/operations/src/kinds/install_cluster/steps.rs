@@ -4,7 +4,7 @@
 use crate::certificates;
 use crate::config::MemberConfig;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork};
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, StepRole};
 use crate::provision::{Provision, ProvisionHost};
 use crate::steps::{ReversibleActions, accounts};
 use quorate_domain::clusters::Scheme;
@@ -50,7 +50,7 @@ pub(in crate::kinds) fn create_ca_step(params: &InstallParams, target: &ClusterT
         undo: vec![PkiWork::DiscardCa { slot }.into()],
     };
     let title = "Create the cluster's CA and the console's client certificate";
-    Some(Step::new("create_ca", title, vec![Lane::new(LaneLocation::Console, actions)]))
+    Some(Step::new("create_ca", title, vec![Lane::new(LaneLocation::Console, actions)]).with_role(StepRole::CreateCa))
 }
 
 pub(in crate::kinds) fn write_files(
@@ -93,7 +93,11 @@ pub(in crate::kinds) fn write_files(
 fn start(hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let peer_url = |member_host: &&ProvisionHost<'_>| &target.members[member_host.index].peer_url;
     let Some(first) = hosts.hosts.iter().min_by_key(peer_url).filter(|_| hosts.hosts.len() > 1) else {
-        return vec![hosts.step("start", "Enable and start etcd", |member_host| hosts.start(member_host))];
+        return vec![
+            hosts
+                .step("start", "Enable and start etcd", |member_host| hosts.start(member_host))
+                .with_role(StepRole::Start),
+        ];
     };
     let remaining_host_lane = |member_host: &ProvisionHost<'_>| {
         if member_host.index == first.index {
@@ -104,8 +108,10 @@ fn start(hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     };
     let title = format!("Enable and start etcd on {}", first.host.name);
     vec![
-        Step::new("start_first", title, vec![hosts.start_and_wait_for_wal_lane(first)]),
-        hosts.step("start", "Enable and start etcd on the remaining hosts", remaining_host_lane),
+        Step::new("start_first", title, vec![hosts.start_and_wait_for_wal_lane(first)]).with_role(StepRole::Start),
+        hosts
+            .step("start", "Enable and start etcd on the remaining hosts", remaining_host_lane)
+            .with_role(StepRole::Start),
     ]
 }
 

@@ -2,7 +2,7 @@ use super::{Node, TlsSurvey};
 use crate::certificates::KeyPairFiles;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork};
 use crate::membership::{self, ClusterMember};
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, StepRole};
 use crate::steps::{ReversibleActions, files, start_marker};
 use quorate_domain::pki::CaSlot;
 
@@ -16,7 +16,8 @@ pub fn console_step(key: &str, title: &str, actions: Vec<Action>, undo: Vec<Acti
 /// A step that generates a CA; `None` if `slot` already holds a CA.
 pub fn create_ca(survey: &TlsSurvey, slot: CaSlot) -> Option<Step> {
     let (create, discard) = (PkiWork::CreateCa { slot }, PkiWork::DiscardCa { slot });
-    let step = console_step("create_ca", "Generate a CA", vec![create.into()], vec![discard.into()]);
+    let step = console_step("create_ca", "Generate a CA", vec![create.into()], vec![discard.into()])
+        .with_role(StepRole::CreateCa);
     survey.pki.ca(slot).is_none().then_some(step)
 }
 

@@ -7,7 +7,7 @@ use crate::effect::{
     Action, ClusterTarget, ClusterUpdate, Effect, MemberCall, SnapshotWork, StartChange, VersionState, minor_version,
 };
 use crate::membership::{self, PlanningContext};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, packages, start_marker};
 use crate::upgrade_clients::V2CleanupPlan;
@@ -142,7 +142,8 @@ impl StepBuilder<'_> {
                     Some(Lane { unless: Some(stage.has(version)), ..lane })
                 },
             );
-            let step = Step::new(format!("stage_{version}"), format!("Stage etcd {version}"), lanes.collect());
+            let step = Step::new(format!("stage_{version}"), format!("Stage etcd {version}"), lanes.collect())
+                .with_role(StepRole::Stage(version));
             self.plan.steps.push(step);
         }
     }
@@ -304,7 +305,7 @@ impl StepBuilder<'_> {
         let trial = |current: &MemberConfig| {
             StartChange::between(current, &config, Some(planned.stage.etcd(to))).guard(&self.context.record.id, &name)
         };
-        let staging = self.plan.steps.iter_mut().filter(|step| step.key == format!("stage_{to}"));
+        let staging = self.plan.steps.iter_mut().filter(|step| step.role == Some(StepRole::Stage(to)));
         for lane in staging.flat_map(|step| &mut step.lanes).filter(|lane| lane.location == planned.node.location) {
             lane.actions.push(trial(planned.node.config));
         }

@@ -7,7 +7,7 @@ use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, LaneLocation, MemberCall, MemberRef};
 use crate::error::CallError;
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, StepRole};
 use crate::restoring::settings;
 use crate::steps::ReversibleActions;
 use crate::steps::retire::{Retirement, create_data_dir, set_aside_on_rollback};
@@ -149,7 +149,7 @@ impl JoinPlan {
                 .then(ReversibleActions { actions: service.release_hold(), undo: Vec::new() })
                 .then(service.enable_and_start(false));
             let start = member.with_data_dir_and_wal_wait(start);
-            steps.push(host_step("start", format!("Start etcd on {}", host.name), start));
+            steps.push(host_step("start", format!("Start etcd on {}", host.name), start).with_role(StepRole::Start));
             steps.push(membership::catch_up_step(&after, &member_ref));
             if !leave_as_learner {
                 let (title, call) =
