@@ -19,7 +19,7 @@ use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::manual::section_for_operation;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{PlanView, StartRequest, Verdict};
+use quorate_domain::operations::plan::{CheckKind, PlanView, StartRequest, Verdict};
 use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
 
 /// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
@@ -34,7 +34,8 @@ fn cluster_name(plan: &PlanView) -> String {
 fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
     let member = plan.params.get("member").and_then(|value| value.as_str()).and_then(|id| id.parse::<MemberId>().ok());
     // The view can be stale, so the plan's own quorum check must agree.
-    let quorum_check_passed = plan.checks.iter().any(|check| check.name == "quorum" && check.verdict == Verdict::Pass);
+    let quorum_check_passed =
+        plan.checks.iter().any(|check| check.is(CheckKind::Quorum) && check.verdict == Verdict::Pass);
     let verdict = member.map(|member| view.roster().evaluate(&MembershipChange::Remove(member)));
     plan.kind == OperationKind::RemoveMember.name()
         && quorum_check_passed

@@ -20,7 +20,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::preflight::link_subject;
 use quorate_domain::names::{is_loopback, split_url};
 use quorate_domain::operations::OperationParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, firewall};
 use rules::{Ledger, parse_source};
 use std::collections::BTreeSet;
@@ -251,7 +251,7 @@ fn pass_port_check(check: &mut Check, site: &Site, sites: &[Site]) {
     let sources = || sites.iter().flat_map(|from| [&from.host.name, &from.member.name]);
     let is_about = |to: &String| check.subject == *to || sources().any(|from| check.subject == link_subject(from, to));
     if check.verdict == Verdict::Fail
-        && ["peer_port", "client_port"].contains(&check.name.as_str())
+        && (check.is(CheckKind::PeerPort) || check.is(CheckKind::ClientPort))
         && (is_about(&site.host.name) || is_about(&site.member.name))
     {
         *check = Check::new(&check.name, &check.subject, Verdict::Pass, "the first step opens this port", "");

@@ -18,7 +18,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use serde::Serialize;
 
 /// After a switchover, the other replicas need some cycles of Patroni to stream again.
@@ -38,13 +38,13 @@ impl Survey {
         }
 
         // The membership does not change, so any version will do.
-        plan.checks.retain(|check| check.name != "version");
+        plan.checks.retain(|check| !check.is(CheckKind::Version));
         plan.checks.extend_from_slice(&self.checks);
         for host in &self.hosts {
             plan.checks.extend(self.clusters.iter().filter_map(|context| self.quorum_check(context, host)));
         }
 
-        let has_outage = plan.checks.iter().any(|check| check.name == RebootRisk::Outage.name());
+        let has_outage = plan.checks.iter().any(|check| check.is(CheckKind::Risk(RebootRisk::Outage)));
         plan.confirm = has_outage.then(|| plan.cluster_name.clone());
         Ok(plan)
     }

@@ -23,7 +23,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::format_thousands;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, SecretId, SnapshotId};
 use quorate_remote::STAGING_DIR;
@@ -155,7 +155,7 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
         ),
         (Some(_), None) => (Verdict::Pass, version_message(snapshot, etcd), ""),
     };
-    Check::new("version", subject, verdict, message, advice)
+    Check::new(CheckKind::Version.name(), subject, verdict, message, advice)
 }
 
 /// Checks that the data directory has space for the uploaded snapshot and the restored database, next to the existing

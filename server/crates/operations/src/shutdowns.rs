@@ -9,7 +9,7 @@ use crate::plan::Plan;
 use futures::future::{Either, join_all, select};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::quorum::{MembershipChange, Shutdown};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{Disruption, OperationKind};
 use quorate_remote::Command;
 use std::collections::BTreeMap;
@@ -81,7 +81,7 @@ fn first_refusal(stops: &[Stop<'_>], observation: &Observation, shutdowns: &[Shu
         if let MembershipChange::Remove(id) = change {
             roster = roster.without(id);
         }
-        Some(Check::new("quorum", &stop.cluster.name, Verdict::Fail, refusal?, ADVICE))
+        Some(Check::new(CheckKind::Quorum.name(), &stop.cluster.name, Verdict::Fail, refusal?, ADVICE))
     })
 }
 
@@ -113,7 +113,7 @@ impl Planner {
 
         plan.warnings.extend(warnings);
         if !refusals.is_empty() {
-            plan.checks.retain(|check| check.name != "quorum" || check.verdict == Verdict::Fail);
+            plan.checks.retain(|check| !check.is(CheckKind::Quorum) || check.verdict == Verdict::Fail);
             plan.checks.extend(refusals);
         }
     }

@@ -12,7 +12,7 @@ use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::clusters::space::fragmentation;
 use quorate_domain::clusters::{MemberStatus, NOSPACE};
 use quorate_domain::etcd::version::Version;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;
 use quorate_etcd::{MemberClient, Range, RangeEnd};
 use quorate_remote::{Command, Host};
@@ -112,7 +112,7 @@ pub(crate) fn has_alarm(context: &PlanningContext, name: &str) -> bool {
 /// Removes the version check from the plan, and the alarm check if all active alarms are in `allowed`.
 pub(crate) fn drop_version_and_alarm_checks(plan: &mut Plan, context: &PlanningContext, allowed: &[&str]) {
     let all_alarms_allowed = membership::all_alarms_match(context, |alarm| allowed.contains(&alarm.name.as_str()));
-    plan.checks.retain(|check| check.name != "version" && !(all_alarms_allowed && check.name == alarms::CHECK_NAME));
+    plan.checks.retain(|check| !(check.is(CheckKind::Version) || (all_alarms_allowed && check.is(CheckKind::Alarms))));
 }
 
 pub(crate) fn healthy_voters_target(context: &PlanningContext) -> ClusterTarget {
@@ -185,7 +185,7 @@ pub(crate) fn defragment(
             .filter(|_| !has_nospace_alarm && !outage)
         {
             let advice = "Bring the other members back online first";
-            plan.checks.push(Check::new("quorum", &name, Verdict::Fail, reason, advice));
+            plan.checks.push(Check::new(CheckKind::Quorum.name(), &name, Verdict::Fail, reason, advice));
         }
         let free_space_known = disks.get(&member.listed.id).is_some_and(Result::is_ok);
         plan.steps.push(defragment_step(context, member, member_target, free_space_known, has_nospace_alarm || outage));

@@ -11,7 +11,7 @@ use crate::error::CoreError;
 use crate::permit::{RunPermit, scope_of};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::host_maintenance::{HostLock, LockOwner, RebootRisk};
-use quorate_domain::operations::plan::{Check, OperationClass, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, OperationClass, Verdict};
 use quorate_domain::operations::{OperationAction, OperationState, OperationSummary};
 use quorate_domain::{Action, ClusterId, OperationId, Problem, ProblemKind, Scope};
 use quorate_operations::kinds::maintain_host::prepare_again;
@@ -29,7 +29,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REPLAN_DELAY: Duration = Duration::from_secs(3);
 
 /// The checks that can pass later without a change to the host.
-const TEMPORARY_CHECKS: [&str; 6] = ["synchronous", "members_confirmed", "replica", "quorum", "patroni", "failover"];
+const TEMPORARY_CHECKS: [CheckKind; 6] = [
+    CheckKind::MembersConfirmed,
+    CheckKind::Quorum,
+    CheckKind::Patroni,
+    CheckKind::Risk(RebootRisk::Failover),
+    CheckKind::Risk(RebootRisk::Replica),
+    CheckKind::Risk(RebootRisk::Synchronous),
+];
 
 /// Lets the callers for one cluster plan one at a time, so that only the next holder inspects the hosts.
 #[derive(Default)]
@@ -313,7 +320,8 @@ fn find_host(mut hosts: Vec<HostSummary>, name: &str) -> Option<HostSummary> {
 
 fn refusal(host: &HostSummary, checks: &[Check]) -> Result<Attempt, CoreError> {
     let reason = format!("{} may not go down. {}", host.name, messages(checks, Verdict::Fail).join(" "));
-    match checks.iter().all(|check| check.verdict != Verdict::Fail || TEMPORARY_CHECKS.contains(&check.name.as_str())) {
+    let is_temporary = |check: &Check| TEMPORARY_CHECKS.iter().any(|kind| check.is(*kind));
+    match checks.iter().all(|check| check.verdict != Verdict::Fail || is_temporary(check)) {
         true => Ok(Attempt::Blocked(reason, REPLAN_DELAY)),
         false => Err(CoreError::conflict(reason)),
     }

@@ -9,7 +9,7 @@ use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
 use quorate_domain::clusters::HealthReason;
 use quorate_domain::monitoring::diagnosis::MemberExit;
-use quorate_domain::operations::plan::{Check, PlanView, StartOutcome, StartRequest, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, PlanView, StartOutcome, StartRequest, Verdict};
 use quorate_domain::operations::{ClaimHolder, OperationAction, OperationKind, OperationParams, Takeover, approval};
 use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
@@ -79,7 +79,8 @@ impl Operations {
         let cluster = plan.cluster.as_ref().filter(|_| !plan.hosts.is_empty());
         let Some(view) = cluster.and_then(|id| self.clusters.latest_view(id).ok()) else { return Vec::new() };
 
-        let has_check = |name: &str| plan.checks.iter().any(|check| check.name == "last_exit" && check.subject == name);
+        let has_check =
+            |name: &str| plan.checks.iter().any(|check| check.is(CheckKind::LastExit) && check.subject == name);
         let members = view.members.iter().filter(|member| !has_check(&member.name));
         let stops =
             members.filter_map(|member| Some(MemberExit::stop(member.verdict.stopped_at?).message(&member.name)));

@@ -13,7 +13,7 @@ pub use install::install_checks;
 
 use crate::hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, DiskLatency, HostFacts, HostSummary, Trust};
 use crate::operations::install::InstallLayout;
-use crate::operations::plan::{Check, Verdict};
+use crate::operations::plan::{Check, CheckKind, Verdict};
 
 /// Minimum free space in the data directory's file system.
 pub const MIN_DATA_FREE_BYTES: u64 = 1 << 30;
@@ -86,7 +86,7 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts, if_enforcing: Verdict) 
         ),
         selinux_check(name, facts, if_enforcing),
         check(
-            "clock",
+            CheckKind::Clock.name(),
             name,
             pass_or(facts.clock_offset_millis.abs() <= MAX_CLOCK_OFFSET_MILLIS, Verdict::Warn),
             format!("{} ms offset from the console", facts.clock_offset_millis),
@@ -115,14 +115,20 @@ fn selinux_check(name: &str, facts: &HostFacts, if_enforcing: Verdict) -> Check 
         }
         mode => (Verdict::Pass, format!("{mode}{config}")),
     };
-    check("selinux", name, verdict, message, "Omit allow_selinux_enforcing, or disable SELinux on the host")
+    check(
+        CheckKind::Selinux.name(),
+        name,
+        verdict,
+        message,
+        "Omit allow_selinux_enforcing, or disable SELinux on the host",
+    )
 }
 
 fn disk_check(name: &str, disk: &DiskLatency) -> Check {
     // Avoid floats: formatting them adds 10 KiB of WebAssembly.
     let ms = |micros: u32| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
     check(
-        "disk_latency",
+        CheckKind::DiskLatency.name(),
         name,
         pass_or(disk.mean_micros <= SLOW_DISK_LATENCY_MICROS, Verdict::Warn),
         format!(

@@ -1,6 +1,7 @@
 //! A plan as the user reviews it: steps, effects, checks and warnings. It is rendered from the same data that the
 //! executor runs (`operations::effect`), so equal digests mean equal reviewed content.
 
+use super::host_maintenance::RebootRisk;
 use serde::{Deserialize, Serialize};
 
 /// The risk class of an operation, which determines the required role.
@@ -27,6 +28,45 @@ pub enum Verdict {
     Fail,
 }
 
+/// The checks that a rule looks for. Other checks have only a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckKind {
+    Alarms,
+    ClientPort,
+    Clock,
+    DiskLatency,
+    LastExit,
+    MembersConfirmed,
+    Patroni,
+    PeerPort,
+    Quorum,
+    Risk(RebootRisk),
+    Selinux,
+    UploadedCertificate,
+    Version,
+}
+
+impl CheckKind {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Alarms => "alarms",
+            Self::ClientPort => "client_port",
+            Self::Clock => "clock",
+            Self::DiskLatency => "disk_latency",
+            Self::LastExit => "last_exit",
+            Self::MembersConfirmed => "members_confirmed",
+            Self::Patroni => "patroni",
+            Self::PeerPort => "peer_port",
+            Self::Quorum => "quorum",
+            Self::Risk(risk) => risk.name(),
+            Self::Selinux => "selinux",
+            Self::UploadedCertificate => "uploaded_certificate",
+            Self::Version => "version",
+        }
+    }
+}
+
 /// A check with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -45,6 +85,10 @@ pub struct Check {
 }
 
 impl Check {
+    pub fn is(&self, kind: CheckKind) -> bool {
+        self.name == kind.name()
+    }
+
     /// A check that timed out or could not run. It has neither passed nor failed.
     pub fn undecided(name: &str, subject: impl Into<String>, object: &str, reason: impl std::fmt::Display) -> Self {
         let message = format!("{object} could not be checked: {reason}");

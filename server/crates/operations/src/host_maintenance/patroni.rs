@@ -8,7 +8,7 @@ use crate::patroni::hosts::known_addresses;
 use futures::future::join_all;
 use quorate_domain::clusters::patroni::placement::{HostLookup, Placement};
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope, reboot};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use std::collections::BTreeSet;
 
 pub(super) struct PatroniCluster {
@@ -64,7 +64,7 @@ impl Survey {
                 Err(error) => (Verdict::Fail, error.to_string(), "Try again"),
             };
             let message = format!("cannot look for Patroni: {reason}");
-            self.checks.push(Check::new("patroni", &etcd.name, verdict, message, advice));
+            self.checks.push(Check::new(CheckKind::Patroni.name(), &etcd.name, verdict, message, advice));
         }
         found
     }

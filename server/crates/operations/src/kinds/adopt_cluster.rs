@@ -22,7 +22,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::adopt::AdoptParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, Timestamp};
@@ -116,21 +116,21 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
     };
     match (&inspection.offline, &inspection.quorum_confirmation) {
         (Some((source, reason)), _) => check(
-            "members_confirmed",
+            CheckKind::MembersConfirmed.name(),
             "",
             Verdict::Warn,
             format!("member list read from {source}: {}; cannot query etcd: {reason}", names.join(", ")),
             "The list can be outdated. After adoption, follow the cluster's findings to repair it",
         ),
         (None, Ok(())) => check(
-            "members_confirmed",
+            CheckKind::MembersConfirmed.name(),
             "",
             Verdict::Pass,
             format!("member list confirmed by a quorum: {}", names.join(", ")),
             "",
         ),
         (None, Err(reason)) => check(
-            "members_confirmed",
+            CheckKind::MembersConfirmed.name(),
             "",
             Verdict::Warn,
             format!("member list reported by only one member: {}; {reason}", names.join(", ")),
@@ -146,7 +146,7 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
         v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v} is supported")),
         v => (Verdict::Warn, format!("etcd {v}: monitoring only; membership changes require 3.5 or later")),
     };
-    check("version", "", verdict, message, "Upgrade etcd before you change the membership");
+    check(CheckKind::Version.name(), "", verdict, message, "Upgrade etcd before you change the membership");
     if let Some(reason) = &inspection.permission_error {
         let advice = "Adopt the cluster with a user that has the root role. This user allows monitoring only";
         check("rights", "", Verdict::Warn, reason.clone(), advice);

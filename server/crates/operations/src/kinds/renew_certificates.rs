@@ -16,7 +16,7 @@ use crate::steps::ReversibleActions;
 use quorate_domain::monitoring::diagnosis::Remedy;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::tls::{
     DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due, round_to_days,
 };
@@ -42,7 +42,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     }
     let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
-    plan.checks.retain(|check| check.name == "members_confirmed");
+    plan.checks.retain(|check| check.is(CheckKind::MembersConfirmed));
     if !plan.can_start() && !down_until_renewed.is_empty() {
         plan.checks = vec![super::tls::locked_out_check("are not usable")];
     }
@@ -84,7 +84,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     // or be uploaded one at a time.
     for failed_check in failed_checks
         .iter_mut()
-        .filter(|failed_check| failed_check.name != UPLOADED_CERTIFICATE_CHECK && !lanes.is_empty())
+        .filter(|failed_check| !failed_check.is(CheckKind::UploadedCertificate) && !lanes.is_empty())
     {
         failed_check.verdict = Verdict::Warn;
     }
@@ -166,8 +166,6 @@ fn member_steps(survey: &TlsSurvey, mut lanes: Vec<(&Node, Lane)>, down_until_re
 const KUBEADM_CLIENTS_WARNING: &str = "kubeadm's client certificates are not renewed, and Kubernetes loses access to \
     etcd when apiserver-etcd-client expires. On each control-plane node, run `kubeadm certs renew \
     apiserver-etcd-client` and `kubeadm certs renew etcd-healthcheck-client`, then restart the API server.";
-const UPLOADED_CERTIFICATE_CHECK: &str = "uploaded_certificate";
-
 /// Instructions for a certificate that etcd generated, which the console cannot replace.
 fn auto_tls_checks(node: &Node) -> Vec<Check> {
     let sides = [("", "client", &node.member.client_url), ("peer-", "peer", &node.member.peer_url)];
@@ -242,7 +240,7 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
     let issuer =
         certificates::issuer(&survey.pki, node.name(), &names, &verifiers, node.config.needs_rsa_key(), survey.now);
     let issuer = issuer.map_err(|check| {
-        if uploaded.is_some() { Check { name: UPLOADED_CERTIFICATE_CHECK.into(), ..check } } else { check }
+        if uploaded.is_some() { Check { name: CheckKind::UploadedCertificate.name().into(), ..check } } else { check }
     })?;
     if matches!(issuer, Issuer::Supplied { .. }) && uploaded.is_some_and(|new| new.fingerprint == pair.info.fingerprint)
     {

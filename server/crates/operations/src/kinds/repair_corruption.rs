@@ -20,7 +20,7 @@ use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdic
 use quorate_domain::clusters::space::RepairCorruptionParams;
 use quorate_domain::clusters::{CORRUPT, NOSPACE, quorum};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 const KIND: OperationKind = OperationKind::RepairCorruption;
 
@@ -151,7 +151,13 @@ fn build_plan(
         plan.checks.push(check);
         let remaining = context.roster.without(first.listed.id);
         if let Some(reason) = remaining.evaluate(&quorum::MembershipChange::AddLearner).refused {
-            plan.checks.push(Check::new("quorum", "", Verdict::Fail, reason, "The member could not be added again"));
+            plan.checks.push(Check::new(
+                CheckKind::Quorum.name(),
+                "",
+                Verdict::Fail,
+                reason,
+                "The member could not be added again",
+            ));
         }
         plan.warnings.extend(membership::promotion_warning(context));
         plan.confirm = Some(context.record.name.clone());

@@ -19,7 +19,7 @@ use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::all_members_stop_text;
 
 const KIND: OperationKind = OperationKind::RestoreInPlace;
@@ -135,7 +135,9 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
     let state = if inspection.running { "reachable; etcd is running" } else { "reachable; etcd is not running" };
     let mut checks = vec![check("contact", Verdict::Pass, state.into(), "")];
     match (inspection.etcd_version, inspection.etcdutl_version) {
-        (None, _) => checks.push(check("version", Verdict::Fail, "etcd not found".into(), "Install etcd first")),
+        (None, _) => {
+            checks.push(check(CheckKind::Version.name(), Verdict::Fail, "etcd not found".into(), "Install etcd first"))
+        }
         (Some(etcd), etcdutl) => {
             checks.push(restoring::version_check(name, snapshot, etcd, bump));
             let advice =

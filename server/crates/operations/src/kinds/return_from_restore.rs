@@ -19,7 +19,7 @@ use quorate_bolt::MajorMinor;
 use quorate_domain::backups::snapshots::RevertRestoreParams;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::{all_members_stop_text, pluralize};
 use std::cmp::Ordering;
 
@@ -171,7 +171,7 @@ fn version_check(member_host: &MemberHost, saved: &PreRestoreState) -> Option<Ch
         Ordering::Less => format!("Upgrade the cluster to etcd {major}.{minor} first"),
     };
     let message = format!("the pre-restore data is from etcd {major}.{minor}, but the member runs {installed}");
-    Some(Check::new("version", &member_host.host.name, Verdict::Fail, message, &advice))
+    Some(Check::new(CheckKind::Version.name(), &member_host.host.name, Verdict::Fail, message, &advice))
 }
 
 fn host_check(member_host: &MemberHost, saved: &PreRestoreState) -> Check {

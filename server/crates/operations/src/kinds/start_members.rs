@@ -13,7 +13,7 @@ use quorate_domain::clusters::quorum::quorum;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::HostMaintenance;
 use quorate_domain::operations::membership::StartParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 const START_TIMEOUT_SECONDS: u32 = 180;
 
@@ -53,7 +53,7 @@ pub(super) fn last_exit_checks(starting: &[&InspectedMember]) -> Vec<Check> {
         let (name, exit) = (&member.record.name, member.diagnosis.exit?);
         let verdict = if exit.deliberate { Verdict::Warn } else { Verdict::Pass };
         let advice = "Make sure that their work is done. After a start, any copy of the data is outdated";
-        Some(Check::new("last_exit", name, verdict, exit.message(name), advice))
+        Some(Check::new(CheckKind::LastExit.name(), name, verdict, exit.message(name), advice))
     });
     checks.collect()
 }

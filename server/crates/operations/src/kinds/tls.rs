@@ -21,7 +21,7 @@ use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki};
 use quorate_domain::{ClusterId, Timestamp};
 use serde::Serialize;
@@ -174,7 +174,7 @@ impl TlsSurvey {
 pub(super) fn locked_out_check(state: &str) -> Check {
     let message = format!("etcd does not respond, and certificates {state}");
     let advice = "The console uses SSH and the members in its inventory";
-    Check::new("members_confirmed", "", Verdict::Warn, message, advice)
+    Check::new(CheckKind::MembersConfirmed.name(), "", Verdict::Warn, message, advice)
 }
 
 async fn read_node(

@@ -16,7 +16,7 @@ use nodes::Node;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, check_download_url};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::upgrade::{self, UpgradeParams};
 use releases::Releases;
 
@@ -78,7 +78,7 @@ fn empty_plan(kind: OperationKind, context: &PlanningContext, params: &UpgradePa
     let mut plan =
         super::base_plan(kind, context, format!("{}: {verb} to etcd {}", context.record.name, params.version), params)?;
     // Drop the common version check, whose only advice is to upgrade.
-    plan.checks.retain(|check| check.name != "version");
+    plan.checks.retain(|check| !check.is(CheckKind::Version));
     Ok(plan)
 }
 

@@ -10,10 +10,8 @@ use crate::observe::Observation;
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::CORRUPT;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_etcd::Alarm;
-
-pub(crate) const CHECK_NAME: &str = "alarms";
 
 /// The active alarms. Every member reports all of them.
 pub(crate) fn active_alarms(observation: &Observation) -> Vec<Alarm> {
@@ -31,14 +29,14 @@ pub(crate) fn active(context: &PlanningContext) -> Vec<Alarm> {
 pub(super) fn check(observation: &Observation) -> Check {
     let alarms = active_alarms(observation);
     if alarms.is_empty() {
-        return Check::new(CHECK_NAME, "", Verdict::Pass, "none", "");
+        return Check::new(CheckKind::Alarms.name(), "", Verdict::Pass, "none", "");
     }
     let advice = match alarms.iter().any(|alarm| alarm.name == CORRUPT) {
         true => "Replace the member named in the alarm, or rebuild it with Repair corruption on the Maintenance tab",
         false => "Use Reclaim space on the Maintenance tab first",
     };
     let descriptions: Vec<String> = alarms.iter().map(|alarm| format!("{} on {}", alarm.name, alarm.member)).collect();
-    Check::new(CHECK_NAME, "", Verdict::Fail, descriptions.join(", "), advice)
+    Check::new(CheckKind::Alarms.name(), "", Verdict::Fail, descriptions.join(", "), advice)
 }
 
 pub(crate) fn all_alarms_match(context: &PlanningContext, predicate: impl Fn(&Alarm) -> bool) -> bool {
@@ -57,7 +55,7 @@ pub(crate) fn allow_despite_alarms(plan: &mut Plan, reason: &str, when: &str, en
 }
 
 pub(crate) fn warn_about_alarms(plan: &mut Plan, reason: &str) {
-    for check in plan.checks.iter_mut().filter(|check| check.name == CHECK_NAME) {
+    for check in plan.checks.iter_mut().filter(|check| check.is(CheckKind::Alarms)) {
         check.verdict = Verdict::Warn;
         check.advice = reason.into();
     }

@@ -17,7 +17,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::{ClusterId, HostId, MemberId};
 use quorate_etcd::{ListedMember, MemberList};
 use quorate_remote::Host;
@@ -226,13 +226,13 @@ impl PlanningContext {
             Ok(observation) => observation,
             Err(reason) => {
                 let advice = "etcd rejects changes without quorum. Bring members back online first";
-                return vec![check("members_confirmed", Verdict::Fail, reason.to_string(), advice)];
+                return vec![check(CheckKind::MembersConfirmed.name(), Verdict::Fail, reason.to_string(), advice)];
             }
         };
         let tolerance = self.roster.tolerance();
         let names: Vec<String> = self.members.iter().map(ClusterMember::name).collect();
         let mut checks = vec![check(
-            "members_confirmed",
+            CheckKind::MembersConfirmed.name(),
             Verdict::Pass,
             format!(
                 "member list confirmed by a quorum: {}; {} of {} voting members healthy",
@@ -247,7 +247,7 @@ impl PlanningContext {
         if version < Version::OLDEST_MANAGED {
             let message = format!("etcd {version}: membership changes require {} or later", Version::OLDEST_MANAGED);
             checks.push(check(
-                "version",
+                CheckKind::Version.name(),
                 Verdict::Fail,
                 message,
                 "Upgrade the cluster first. Until then, the console only monitors it",
@@ -306,7 +306,7 @@ pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipCh
         (None, false) => (Verdict::Pass, ""),
     };
     let message = if restart { evaluation.restart_summary() } else { evaluation.summary() };
-    Check::new("quorum", subject, verdict, evaluation.refused.unwrap_or(message), advice)
+    Check::new(CheckKind::Quorum.name(), subject, verdict, evaluation.refused.unwrap_or(message), advice)
 }
 
 /// Loads a cluster's inventory record, or returns a validation error for the field `cluster`.

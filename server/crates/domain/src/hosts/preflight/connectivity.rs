@@ -3,7 +3,7 @@
 
 use super::{check, pass_or};
 use crate::hosts::PortReachability;
-use crate::operations::plan::{Check, Verdict};
+use crate::operations::plan::{Check, CheckKind, Verdict};
 
 fn describe_reachability(reachability: PortReachability) -> &'static str {
     match reachability {
@@ -17,7 +17,7 @@ fn describe_reachability(reachability: PortReachability) -> &'static str {
 /// Returns the peer port check for one direction between two hosts.
 pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachability) -> Check {
     check(
-        "peer_port",
+        CheckKind::PeerPort.name(),
         &link_subject(from, to),
         pass_or(reachability.is_reachable(), Verdict::Fail),
         format!("port {port}: {}", describe_reachability(reachability)),
@@ -28,7 +28,7 @@ pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachabilit
 /// Returns the check of the console's direct connection to the client port on `host`.
 pub fn client_port_check(host: &str, address: &str, port: u16, reachability: PortReachability) -> Check {
     check(
-        "client_port",
+        CheckKind::ClientPort.name(),
         host,
         pass_or(reachability.is_reachable(), Verdict::Fail),
         format!("{address} port {port} from the console: {}", describe_reachability(reachability)),

@@ -3,7 +3,7 @@
 use super::{check, conflicts, disk_check, machine_checks, pass_or, source};
 use crate::hosts::{DiskLatency, HostFacts, HostSummary};
 use crate::operations::install::{InstallLayout, InstallParams};
-use crate::operations::plan::{Check, Verdict};
+use crate::operations::plan::{Check, CheckKind, Verdict};
 
 /// Returns the checks of one host for an installation. `address` and `layout` are those of the new member.
 pub fn install_checks(
@@ -18,7 +18,7 @@ pub fn install_checks(
     let mut checks = machine_checks(host, facts, if_enforcing);
     // New certificates are valid from an hour ago.
     let minutes_behind = -facts.clock_offset_millis / 60_000;
-    if let Some(clock) = checks.iter_mut().find(|check| check.name == "clock")
+    if let Some(clock) = checks.iter_mut().find(|check| check.is(CheckKind::Clock))
         && params.scheme == crate::clusters::Scheme::Https
         && minutes_behind >= 59
     {
@@ -66,7 +66,7 @@ fn latency_check(name: &str, disk: &DiskLatency, data_dir: &str) -> Check {
         return disk_check(name, disk);
     }
     check(
-        "disk_latency",
+        CheckKind::DiskLatency.name(),
         name,
         Verdict::Warn,
         format!("not measured for {data_dir}, only for {}", disk.dir),

@@ -9,7 +9,7 @@ use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, SurvivorState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 /// Reports a member's disposition, and fails if the user's confirmations do not match it.
 pub(super) fn member_check(
@@ -128,7 +128,7 @@ pub(super) fn host_checks(
             Version::FIRST_WITH_REVISION_BUMP
         );
         let advice = "Recover without a revision bump, and restart all clients that watch keys";
-        checks.push(Check::new("version", name, Verdict::Fail, message, advice));
+        checks.push(Check::new(CheckKind::Version.name(), name, Verdict::Fail, message, advice));
     }
     let member_data_bytes = report.member_data(Some(&member_host.host.id)).map_or(0, |data| data.bytes.0);
     let source_bytes = inputs

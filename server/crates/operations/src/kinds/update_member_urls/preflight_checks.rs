@@ -11,7 +11,7 @@ use futures::future::join_all;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, preflight};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::membership::UpdateUrlsParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{facts, firewall, ports};
 use std::net::IpAddr;
 
@@ -74,7 +74,9 @@ async fn peer_port_check(from: &ClusterMember, name: &str, to: &(String, u16)) -
     let connection = from.connection.as_ref()?;
     let results = match ports::probe(connection, std::slice::from_ref(to)).await {
         Ok(results) => results,
-        Err(error) => return Some(Check::undecided("peer_port", from.name(), "the new peer port", error)),
+        Err(error) => {
+            return Some(Check::undecided(CheckKind::PeerPort.name(), from.name(), "the new peer port", error));
+        }
     };
     Some(preflight::port_check(&from.name(), name, to.1, results.first().copied()?))
 }
