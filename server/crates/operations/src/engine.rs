@@ -121,16 +121,24 @@ impl Engine {
     async fn build_plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
+
+        // These read the steps of the kind, and can fail the plan or add guards to it.
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
         Box::pin(self.0.planner.check_shutdowns(kind, &mut plan)).await;
         Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
         self.0.planner.check_volumes(&mut plan).await?;
         self.0.planner.check_sources(kind, &mut plan).await;
         self.0.planner.check_capability(kind, &mut plan).await?;
+
+        // This passes the failed checks of the ports that it opens, so it precedes the passes that skip a failed plan.
         self.0.planner.add_firewall_steps(&mut plan).await?;
+
+        // These need the final steps. The first two contact hosts only if the plan can start.
         self.0.planner.check_needs(&mut plan).await;
         self.0.planner.check_certificate_clocks(&mut plan).await;
         crate::runbook::add_container_logins(&mut plan);
+
+        // These only add text.
         self.0.planner.add_zone_warning(&mut plan).await?;
         self.0.planner.add_managed_by_note(&mut plan).await?;
 
