@@ -8,6 +8,7 @@ mod clusters;
 mod connection;
 mod consistency;
 mod defrag_schedule;
+mod excluded_members;
 mod host_locks;
 mod host_tasks;
 mod inventory;

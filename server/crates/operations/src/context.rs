@@ -26,7 +26,7 @@ use quorate_domain::{
 use quorate_etcd::Access;
 use quorate_keys::revert::KeyChanges;
 use quorate_remote::{HostPool, Target};
-use quorate_store::{StoreError, StoredKeyFile};
+use quorate_store::{ExcludedRevision, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -131,6 +131,11 @@ pub trait ClusterStore: Send + Sync {
     /// The start time and the [`crate::Plan::recovered_revision`] of an operation.
     async fn recovery_start(&self, _id: &OperationId) -> Result<Option<(Timestamp, JsonU64)>, StoreError> {
         Ok(None)
+    }
+
+    /// The revisions that excluded members have reported during the cluster's recoveries, up to the last poll.
+    async fn excluded_revisions(&self, _cluster: &ClusterId) -> Result<Vec<ExcludedRevision>, StoreError> {
+        Ok(Vec::new())
     }
 
     /// The recorded revisions of a cluster, oldest first.

@@ -192,6 +192,15 @@ impl Plan {
         self.point_of_no_return.iter_mut().filter(|point| **point as usize >= index).for_each(|point| *point += 1);
     }
 
+    /// The members whose revisions a quorum recovery must watch.
+    pub fn watched_members(&self) -> impl Iterator<Item = &String> {
+        let lists = self.effects().filter_map(|effect| match effect {
+            Effect::Guard { condition: Condition::NoNewerData { members }, .. } => Some(members),
+            _ => None,
+        });
+        lists.flatten()
+    }
+
     pub fn effects(&self) -> impl Iterator<Item = &Effect> {
         self.steps.iter().flat_map(|s| &s.lanes).flat_map(|l| &l.actions).map(|a| &a.effect)
     }

@@ -55,6 +55,7 @@ pub use keys::files::{StoredKeyFile, UPLOADED_ORIGIN};
 pub use keys::undo::{PreviousValue, UndoRecord};
 pub use monitoring::history::{METRICS_DATABASE_FILE, MetricStore};
 pub use operations::approvals::{ApprovalDecision, ApprovalRow};
+pub use operations::observations::ExcludedRevision;
 pub use operations::output::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutputLine};
 pub use operations::private_plans::redact_plan_files;
 pub use operations::{NewOperation, OperationRow};

@@ -6,6 +6,7 @@ pub(crate) mod approvals;
 pub(crate) mod defrag_schedules;
 mod lists;
 mod log;
+pub(crate) mod observations;
 pub(crate) mod output;
 pub(crate) mod private_plans;
 

@@ -32,7 +32,7 @@ use quorate_operations::effect::{ClusterTarget, ClusterUpdate, FencedData, HostC
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
 use quorate_revision_log::KeyValue;
-use quorate_store::{SnapshotFilter, StoreError, StoredKeyFile};
+use quorate_store::{ExcludedRevision, SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -248,6 +248,10 @@ impl ClusterStore for ConsoleInventory {
         let Some(row) = self.0.store.operation(id).await? else { return Ok(None) };
         let plan = quorate_operations::engine::parse_plan(&row).ok();
         Ok(plan.and_then(|plan| Some((row.started_at, plan.recovered_revision?))))
+    }
+
+    async fn excluded_revisions(&self, cluster: &ClusterId) -> Result<Vec<ExcludedRevision>, StoreError> {
+        self.0.record_excluded_revisions(cluster).await
     }
 
     async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {

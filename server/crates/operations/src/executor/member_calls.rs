@@ -169,14 +169,18 @@ impl StepExecutor {
 
     pub(super) async fn check_no_newer_data(&self, names: &[String]) -> Result<Result<(), CallError>, OperationError> {
         let start = self.planner.clusters.recovery_start(&self.task.operation).await?;
-        let (Some(cluster), Some((started_at, recovered))) = (&self.task.cluster, start) else { return Ok(Ok(())) };
+        let (Some(cluster), Some((_, recovered))) = (&self.task.cluster, start) else { return Ok(Ok(())) };
 
-        let members = self.planner.clusters.last_known_members(cluster);
-        let newer = members.iter().filter(|member| names.contains(&member.name)).find_map(|member| {
-            let (at, revision) = member.last_revision()?;
-            (at > started_at && revision > recovered)
-                .then(|| format!("{} reported revision {revision}; the recovery source has {recovered}", member.name))
-        });
+        // `recovered` omits the replayed end of the WAL, whose revisions can differ from those of the other members.
+        let observed = self.planner.clusters.excluded_revisions(cluster).await?;
+        let newer = observed
+            .iter()
+            .find(|seen| {
+                seen.operation == self.task.operation && names.contains(&seen.member) && seen.revision > recovered
+            })
+            .map(|seen| {
+                format!("{} reported revision {}; the recovery source has {recovered}", seen.member, seen.revision)
+            });
         Ok(newer.map_or(Ok(()), |reason| Err(reason.into())))
     }
 

@@ -207,7 +207,7 @@ async fn soak_recovery_plan_counts_the_last_polled_writes_of_the_lost_members() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_pauses_if_the_lost_members_accepted_writes_while_it_waited() {
-    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let mut cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
     for index in [1, 2] {
         lab.kill(cluster.host(index)).await;
@@ -220,6 +220,12 @@ async fn soak_recovery_pauses_if_the_lost_members_accepted_writes_while_it_waite
     cluster.write_and_lose_the_majority().await;
 
     app.apply_action(&operation, "proceed").await;
+    let detail = app.wait_and_assert_state(&operation, "stuck").await;
+    assert!(text(&detail["summary"]["reason"]).contains("returned with newer data"), "{}", detail["summary"]);
+
+    cluster.env.app.restart().await;
+    let app = &cluster.env.app;
+    app.apply_action(&operation, "retry").await;
     let detail = app.wait_and_assert_state(&operation, "stuck").await;
     assert!(text(&detail["summary"]["reason"]).contains("returned with newer data"), "{}", detail["summary"]);
 

@@ -202,7 +202,8 @@ pub(super) async fn inspect_survivors(
 async fn observed_revisions(planner: &Planner, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, PlanError> {
     let mut samples = planner.clusters.revision_samples(cluster).await?;
     let members = planner.clusters.last_known_members(cluster);
-    let polled = members.iter().filter_map(|member| member.last_revision());
+    let excluded = planner.clusters.excluded_revisions(cluster).await?.into_iter().map(|seen| (seen.at, seen.revision));
+    let polled = members.iter().filter_map(|member| member.last_revision()).chain(excluded);
     let newer = polled.filter(|(at, revision)| samples.last().is_none_or(|last| *at > last.0 && *revision > last.1));
     let newest = newer.max_by_key(|(_, revision)| *revision);
     samples.extend(newest);
@@ -282,7 +283,7 @@ async fn inspect_survivor(
             survivor.unfenced = member.layout.check_controllable().is_err();
             survivor.problem.clear();
             match data {
-                Ok(DataDirState::Present(member_data)) => survivor.data = Some(member_data),
+                Ok(DataDirState::Present(member_data)) => survivor.data = Some(*member_data),
                 // Report the path even if no operation is unfinished: a rollback or fencing may have moved aside the
                 // only copy of some data.
                 Ok(DataDirState::Empty { aside }) => survivor.moved_data_path = aside.unwrap_or_default(),
