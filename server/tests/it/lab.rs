@@ -60,6 +60,7 @@ mod reboots;
 mod release_lines;
 mod rescue;
 mod rescue_membership;
+mod rescue_writes;
 mod restore;
 mod restore_new_without_etcdutl;
 mod restore_without_etcdutl;

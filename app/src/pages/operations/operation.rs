@@ -348,9 +348,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
         other => other.map_or("", |action| action_texts(action, is_lock).1).to_owned(),
     });
     let explanation = move || match confirming.get() {
-        Some(OperationAction::Proceed) => {
-            run.with(|r| r.pending_confirmation().map(|q| q.prompt.clone())).unwrap_or_default()
-        }
+        Some(OperationAction::Proceed) => run.with(|r| r.detail.summary.reason.clone()),
         other => other.map_or("", |action| action_texts(action, is_lock).2).to_owned(),
     };
     let confirm_label = Signal::derive(move || confirming.get().map_or_else(String::new, label));

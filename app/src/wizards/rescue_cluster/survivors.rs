@@ -108,6 +108,7 @@ pub(super) mod tests {
             alarms: Vec::new(),
             db_bytes: JsonU64(1),
             bytes: JsonU64(2048),
+            wal_commit: None,
         });
         Survivor {
             member: format!("lab{n}"),

@@ -133,6 +133,11 @@ pub trait ClusterStore: Send + Sync {
         Ok(None)
     }
 
+    /// Runs [`crate::effect::Effect::Notice`].
+    async fn set_notice(&self, _id: &OperationId, _text: &str) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// The revisions that excluded members have reported during the cluster's recoveries, up to the last poll.
     async fn excluded_revisions(&self, _cluster: &ClusterId) -> Result<Vec<ExcludedRevision>, StoreError> {
         Ok(Vec::new())

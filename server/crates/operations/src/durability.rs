@@ -58,6 +58,7 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         // `SshKey` runs as the login user, and syncs `authorized_keys` itself.
         Effect::SshKey(_)
         | Effect::RecordBaseline { .. }
+        | Effect::Notice { .. }
         | Effect::DeleteStored { .. }
         | Effect::Snapshot(
             SnapshotWork::Save { .. } | SnapshotWork::SaveFenced(_) | SnapshotWork::Fetch(_) | SnapshotWork::Release(_),

@@ -217,6 +217,10 @@ pub enum Effect {
         condition: Condition,
         deadline_seconds: u32,
     },
+    /// Puts a warning before the prompt of the operation's confirmation.
+    Notice {
+        text: String,
+    },
     /// Writes a key, reads it linearizably through every member, and deletes it.
     Canary {
         cluster: ClusterTarget,

@@ -333,7 +333,8 @@ impl Engine {
         let Some(step) = progress.next_step() else { return Ok(PassOutcome::Idle) };
         let plan = parse_plan(row)?;
         if let (Some(confirmation), StepState::Waiting) = (&plan.steps[step].confirmation, progress.steps[step]) {
-            self.log(&row.id, step, LogKind::Paused, &confirmation.prompt).await?;
+            let prompt = format!("{} {}", self.0.store.operation_notice(&row.id).await?, confirmation.prompt);
+            self.log(&row.id, step, LogKind::Paused, prompt.trim_start()).await?;
             return Ok(PassOutcome::Idle);
         }
         self.log(&row.id, step, LogKind::Started, "").await?;

@@ -188,6 +188,11 @@ impl StepExecutor {
             }
             Effect::Guard { condition, otherwise } => self.run_guard(location, condition, otherwise).await,
             Effect::Wait { condition, deadline_seconds } => self.wait(location, condition, *deadline_seconds).await,
+            Effect::Notice { text } => {
+                self.planner.clusters.set_notice(&self.task.operation, text).await?;
+                self.print(location, text.clone());
+                Ok(())
+            }
             Effect::Canary { cluster, key } => self.run_canary(location, cluster, key).await,
             Effect::ClearAlarms { cluster, quota, corrupt } => {
                 self.clear_alarms(location, cluster, quota.0, *corrupt).await

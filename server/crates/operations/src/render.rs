@@ -76,6 +76,7 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::Guard { condition, otherwise } => EffectView::Record {
             description: format!("continue only if {}; otherwise: {otherwise}", describe_condition(condition)),
         },
+        Effect::Notice { text } => EffectView::Record { description: format!("unless {unless}, warn: {text}") },
         Effect::ForgetCluster { name } => EffectView::Record { description: format!("remove {name} from the console") },
         Effect::Wait { condition, deadline_seconds } => {
             EffectView::Wait { condition: describe_condition(condition), deadline_seconds: *deadline_seconds }

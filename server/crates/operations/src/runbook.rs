@@ -239,6 +239,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Downgrade { cluster, to } => version::downgrade(login, cluster, *to),
         Effect::Snapshot(work) => snapshots::script(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),
+        Effect::Notice { text } => format!("echo {} >&2", quote(&format!("WARNING: {text}"))),
         Effect::DeleteStored { name, .. } => deletion_notice(name),
         Effect::RecordBaseline { .. } => ": # only the console records the state of the member".to_owned(),
         Effect::SshKey(work) => console_only_notice(*work, &login.destination),

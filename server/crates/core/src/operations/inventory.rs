@@ -250,6 +250,12 @@ impl ClusterStore for ConsoleInventory {
         Ok(plan.and_then(|plan| Some((row.started_at, plan.recovered_revision?))))
     }
 
+    async fn set_notice(&self, id: &OperationId, text: &str) -> Result<(), StoreError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.set_operation_notice(id, text).await?;
+        tx.commit().await
+    }
+
     async fn excluded_revisions(&self, cluster: &ClusterId) -> Result<Vec<ExcludedRevision>, StoreError> {
         self.0.record_excluded_revisions(cluster).await
     }

@@ -25,7 +25,7 @@ pub use revision_bump::{calculate_bump, samples_since_last_restore};
 pub use schedule::{NewSchedule, NextRun, Schedule};
 pub use survivors::{
     LogPosition, MembershipDifference, RecoveryOption, SurvivingData, Survivor, SurvivorState, SurvivorSummary,
-    WalState, rank_survivors, recovery_options, restart_advice,
+    WalCommit, WalState, rank_survivors, recovery_options, restart_advice,
 };
 pub use vault::{BackupSettings, DefaultVault, NewVault, S3Credentials, StorageScan, Vault, VaultLocation};
 

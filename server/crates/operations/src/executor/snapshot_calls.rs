@@ -144,7 +144,8 @@ impl StepExecutor {
         let (_, host) = self.connect_host(location).await?;
         let state =
             survivor::inspect_data_dir(&host, &fenced.directory, None).await.map_err(OperationError::MemberDown)?;
-        let DataDirState::Present(SurvivingData { revision: Some(revision), db_bytes, .. }) = state else {
+        let data = if let DataDirState::Present(data) = state { Some(*data) } else { None };
+        let Some(SurvivingData { revision: Some(revision), db_bytes, .. }) = data else {
             self.print(
                 location,
                 format!("cannot check for further writes: {} is missing, empty or damaged", fenced.database()),

@@ -262,7 +262,7 @@ fn build_plan(
     let source_timeout_seconds = report
         .member_data(source_host(source))
         .map_or(120, |member_data| processing_timeout_seconds(member_data.bytes.0));
-    let data_source = data_source(record, source, inputs, &restores, source_timeout_seconds);
+    let data_source = data_source(record, source, (report, inputs), &restores, source_timeout_seconds);
     let hosts: Vec<&MemberHost> = restores
         .iter()
         .map(|restore| restore.member_host)
@@ -320,7 +320,7 @@ fn build_plan(
 fn data_source<'a>(
     record: &ClusterRecord,
     source: &RecoverySource,
-    inputs: &SourceInputs,
+    (report, inputs): (&SurvivorReport, &SourceInputs),
     restores: &[MemberRestore<'a>],
     source_timeout_seconds: u32,
 ) -> DataSource<'a> {
@@ -334,7 +334,11 @@ fn data_source<'a>(
             match restores.iter().find(|restore| restore.member_host.host.id == *host) {
                 Some(restore) => {
                     let (spec, installed) = (restore.spec.clone(), restore.inspection.config.binary.as_str());
+                    // A member with a cluster of its own commits each entry, and its WAL grows during the review.
+                    let is_standalone = report.standalone.contains(&restore.member_host.member.name);
+                    let data = report.member_data(Some(host)).filter(|_| !is_standalone);
                     let temp_etcd = RecoveryEtcd {
+                        wal_commit: data.and_then(|data| data.wal_commit.clone()),
                         spec,
                         installed_binary: installed,
                         release: inputs.release.clone(),

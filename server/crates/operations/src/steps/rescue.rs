@@ -9,6 +9,7 @@ use super::binaries::Release;
 use super::restore::RestoreSpec;
 use crate::config::MemberConfig;
 use crate::effect::{Action, Condition, Effect, Run};
+use quorate_domain::backups::snapshots::WalCommit;
 
 /// The temporary etcd's client URL. etcd creates a `unix://name:port` socket in its working directory.
 const SOCKET_URL: &str = "unix://throwaway:1";
@@ -24,8 +25,17 @@ sync -- "$2.part"
 mv -T -- "$2.part" "$2"
 "#;
 
-const SNAPSHOT_SCRIPT: &str =
-    concat!(include_str!("../../../remote/src/releases/unpack.sh"), include_str!("rescue/snapshot.sh"));
+const SNAPSHOT_SCRIPT: &str = concat!(
+    include_str!("../../../remote/src/releases/unpack.sh"),
+    include_str!("rescue/commit_wal.sh"),
+    include_str!("rescue/snapshot.sh")
+);
+
+/// The arguments of `commit_wal` in `rescue/commit_wal.sh`.
+pub(crate) fn commit_wal_arguments(commit: &WalCommit) -> [String; 4] {
+    let frame = commit.frame.iter().map(|byte| format!("\\0{byte:03o}")).collect::<Vec<_>>().concat();
+    [commit.segment.clone(), commit.offset.to_string(), frame, commit.torn_checksum.clone()]
+}
 
 pub fn cold_copy_path(data_dir: &str, token: &str) -> String {
     format!("{data_dir}/copy-{token}")
@@ -87,6 +97,8 @@ pub struct RecoveryEtcd<'a> {
     pub installed_binary: &'a str,
     pub release: Option<Release>,
     pub timeout_seconds: u32,
+    /// `None` replays the WAL only up to its commit index.
+    pub wal_commit: Option<WalCommit>,
 }
 
 impl RecoveryEtcd<'_> {
@@ -161,8 +173,21 @@ impl RecoveryEtcd<'_> {
             &limit,
             self.installed_binary,
         ];
-        actions.push(Run::new(run).with_timeout(self.timeout_seconds.saturating_add(60)).as_job().into());
+        let run = run.map(String::from).into_iter().chain(self.wal_commit.iter().flat_map(commit_wal_arguments));
+        // The script can start etcd twice.
+        let seconds = self.timeout_seconds.saturating_mul(2).saturating_add(60);
+        actions.push(Run::new(run).with_timeout(seconds).as_job().into());
         Ok(ReversibleActions { actions, undo: self.clean_up() })
+    }
+
+    /// Warns before the cluster opens if the snapshot lacks the end of the WAL.
+    pub fn dropped_tail_notice(&self) -> Action {
+        let text = format!(
+            "The last entries in the WAL of {} could not be replayed and were dropped. Clients may have seen those \
+             writes succeed.",
+            self.spec.name
+        );
+        Action::from(Effect::Notice { text }).unless(Condition::absent(&format!("{}/tail-dropped", self.scratch_dir())))
     }
 
     pub fn clean_up(&self) -> Vec<Action> {
@@ -197,8 +222,13 @@ pub(crate) mod tests {
 
     #[test]
     fn force_new_cluster_is_only_set_for_the_isolated_temp_etcd() {
-        let temp_etcd =
-            RecoveryEtcd { spec: spec(), installed_binary: "/usr/bin/etcd", release: None, timeout_seconds: 120 };
+        let temp_etcd = RecoveryEtcd {
+            spec: spec(),
+            installed_binary: "/usr/bin/etcd",
+            release: None,
+            timeout_seconds: 120,
+            wal_commit: None,
+        };
         let work = temp_etcd.save_snapshot().expect("the actions");
         let mentions_force_new_cluster =
             |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");

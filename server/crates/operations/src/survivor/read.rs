@@ -127,11 +127,12 @@ impl RemoteFile<'_> {
         let checksum = self.host.run(command.root().deadline(READ_TIMEOUT)).await;
         let Some(checksum) = checksum.ok().filter(Output::success) else { return read_segment(self).await };
         let key = format!("{} {}", self.host.id(), checksum.text());
+        let checksum = Vec::from_iter(checksum.text().split(' ').take(2)).join(" ");
         if let Some((_, summary)) = KNOWN.lock().await.iter().find(|(known, _)| *known == key) {
             return Ok(summary.clone());
         }
 
-        let summary = read_segment(self).await?;
+        let summary = wal::WalSummary { checksum, ..read_segment(self).await? };
         let mut known = KNOWN.lock().await;
         known.push_front((key, summary.clone()));
         known.truncate(MAX_KNOWN_SEGMENTS);
@@ -163,7 +164,7 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
             unreadable_wal(problem)
         });
         log = if number == 0 { summary } else { merge_segments(log, summary) };
-        if log.last.is_some() || log.end == WalState::Damaged {
+        if log.has_entries || log.end == WalState::Damaged {
             break;
         }
     }
@@ -182,7 +183,8 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
     }
 
     // A failed start on an empty directory leaves a new database behind.
-    let data = surviving_data(log, database, db_bytes, listing.bytes);
+    let wal_commit = listing.segments.last().and_then(|segment| log.commit_all(segment));
+    let data = SurvivingData { wal_commit, ..surviving_data(log, database, db_bytes, listing.bytes) };
     let is_new = has_no_wal
         && data.db_problem.is_empty()
         && data.consistent_index <= Some(JsonU64(0))
@@ -221,19 +223,21 @@ pub async fn stored_version(host: &Host, data_dir: &str) -> Result<Option<bolt::
 }
 
 fn unreadable_wal(problem: String) -> wal::WalSummary {
-    wal::WalSummary { last: None, commit: None, cluster_id: None, end: WalState::Damaged, problem }
+    wal::WalSummary { end: WalState::Damaged, problem, ..wal::SegmentParser::default().finish() }
 }
 
 /// Combines a newer segment that has no entries with the segment before it.
-fn merge_segments(newer: wal::WalSummary, older: wal::WalSummary) -> wal::WalSummary {
-    let last: Option<LogPosition> = newer.last.or(older.last);
+pub(super) fn merge_segments(newer: wal::WalSummary, older: wal::WalSummary) -> wal::WalSummary {
+    let last: Option<LogPosition> = newer.last.max(older.last);
     let (commit, cluster) = (newer.commit.or(older.commit), newer.cluster_id.or(older.cluster_id));
     match older.end {
         // Only the newest segment may end in the middle of a record.
-        WalState::Intact => wal::WalSummary { last, commit, cluster_id: cluster, ..newer },
+        WalState::Intact => {
+            wal::WalSummary { last, commit, cluster_id: cluster, has_entries: older.has_entries, ..newer }
+        }
         WalState::PartialRecord => {
             let problem = "the WAL is truncated before its last segment, so etcd cannot open it".into();
-            wal::WalSummary { last, commit, cluster_id: cluster, end: WalState::Damaged, problem }
+            wal::WalSummary { last, commit, cluster_id: cluster, end: WalState::Damaged, problem, ..newer }
         }
         WalState::Damaged => wal::WalSummary { last, cluster_id: cluster, ..older },
     }
@@ -261,6 +265,7 @@ pub(super) fn surviving_data(
         alarms: database.alarms.names(),
         db_bytes: JsonU64(db_bytes),
         bytes: JsonU64(bytes),
+        wal_commit: None,
     }
 }
 

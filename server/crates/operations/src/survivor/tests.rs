@@ -1,5 +1,7 @@
 //! Tests that read data directories written by real etcd 3.4 and 3.5 members.
 
+mod replay;
+
 use super::{read, wal};
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};

@@ -3,9 +3,12 @@
 //!
 //! Like etcd, it distinguishes a torn write (a sector of zeros, or the end of the file within a record) from
 //! corruption. etcd repairs a torn write but rejects a corrupt WAL.
+//!
+//! It also builds the record that commits the whole WAL. etcd stores the commit index lazily, and `force-new-cluster`
+//! discards the entries after it, although clients may have seen them succeed.
 
 use prost::Message;
-use quorate_domain::backups::snapshots::{LogPosition, WalState};
+use quorate_domain::backups::snapshots::{LogPosition, WalCommit, WalState};
 use quorate_domain::json_u64::JsonU64;
 
 /// The frame header value that ends the WAL. Preallocated space reads as zeros, and a frame is never empty.
@@ -22,7 +25,7 @@ const SECTOR_BYTES: u64 = 512;
 struct Record {
     #[prost(int64, tag = "1")]
     kind: i64,
-    #[prost(uint32, tag = "2")]
+    #[prost(uint32, required, tag = "2")]
     crc: u32,
     #[prost(bytes = "vec", tag = "3")]
     data: Vec<u8>,
@@ -78,6 +81,36 @@ pub struct WalSummary {
     pub end: WalState,
     /// Why the WAL is damaged; empty if it is not.
     pub problem: String,
+    /// Whether the segment has an entry. If not, an older segment can end after `last`.
+    pub has_entries: bool,
+    /// The offset and the running checksum after the last record other than a `HardState`. These stay the same while
+    /// a member without quorum holds elections.
+    pub log_end: (u64, u32),
+    /// The output of `cksum` for the file; empty if it is unknown.
+    pub checksum: String,
+}
+
+impl WalSummary {
+    /// The change that commits every entry, if this is the summary up to the newest segment.
+    pub fn commit_all(&self, segment: &str) -> Option<WalCommit> {
+        let last = self.last.filter(|last| self.end != WalState::Damaged && Some(last.index) >= self.commit)?;
+        let (offset, crc) = self.log_end;
+
+        let data = HardState { term: last.term.0, commit: last.index.0 }.encode_to_vec();
+        let record = Record { kind: STATE_RECORD, crc: crc32c::crc32c_append(crc, &data), data };
+        let torn_checksum = if self.end == WalState::PartialRecord { self.checksum.clone() } else { String::new() };
+        Some(WalCommit { segment: segment.to_owned(), offset, frame: frame(&record), torn_checksum })
+    }
+}
+
+fn frame(record: &Record) -> Vec<u8> {
+    let data = record.encode_to_vec();
+    let pad = (8 - data.len() % 8) % 8;
+    let mut length = data.len() as u64;
+    if pad > 0 {
+        length |= (0x80 | pad as u64) << FRAME_LENGTH_BITS;
+    }
+    [&length.to_le_bytes()[..], &data, &vec![0; pad]].concat()
 }
 
 #[derive(Default)]
@@ -87,6 +120,7 @@ pub struct SegmentParser {
     offset: u64,
     crc: u32,
     has_initial_crc: bool,
+    log_end: (u64, u32),
     last: Option<LogPosition>,
     snapshot: Option<LogPosition>,
     commit: Option<JsonU64>,
@@ -126,10 +160,16 @@ impl SegmentParser {
         let frame_len = 8 + record_len + usize::try_from(pad).unwrap_or_default();
         self.buffer.get(from..from + frame_len)?;
         let data = self.buffer.get(from + 8..from + 8 + record_len)?;
-        let result =
-            Record::decode(data).map_err(|_| "a malformed record").and_then(|record| self.apply_record(&record));
+        let result = Record::decode(data)
+            .map_err(|_| "a malformed record")
+            .and_then(|record| self.apply_record(&record).map(|()| record.kind));
         match result {
-            Ok(()) => Some(frame_len),
+            Ok(kind) => {
+                if kind != STATE_RECORD {
+                    self.log_end = (self.offset + (from + frame_len) as u64, self.crc);
+                }
+                Some(frame_len)
+            }
             Err(_)
                 if is_torn_write(self.offset + from as u64 + 8, self.buffer.get(from + 8..from + 8 + record_len)?) =>
             {
@@ -195,12 +235,17 @@ impl SegmentParser {
             _ => (WalState::PartialRecord, String::new()),
         });
         // A Raft snapshot from the leader can be ahead of all entries.
-        let last = match (self.last, self.snapshot) {
-            (Some(last), Some(snapshot)) if snapshot.index > last.index => Some(snapshot),
-            (None, Some(snapshot)) if snapshot.index > JsonU64(0) => Some(snapshot),
-            (last, _) => last,
-        };
-        WalSummary { last, commit: self.commit, cluster_id: self.cluster_id, end, problem }
+        let last = self.last.max(self.snapshot.filter(|snapshot| snapshot.index > JsonU64(0)));
+        WalSummary {
+            last,
+            commit: self.commit,
+            cluster_id: self.cluster_id,
+            end,
+            problem,
+            has_entries: self.last.is_some(),
+            log_end: self.log_end,
+            checksum: String::new(),
+        }
     }
 }
 
@@ -223,16 +268,6 @@ fn is_torn_write(offset: u64, data: &[u8]) -> bool {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-
-    fn frame(record: &Record) -> Vec<u8> {
-        let data = record.encode_to_vec();
-        let pad = (8 - data.len() % 8) % 8;
-        let mut length = data.len() as u64;
-        if pad > 0 {
-            length |= (0x80 | pad as u64) << FRAME_LENGTH_BITS;
-        }
-        [&length.to_le_bytes()[..], &data, &vec![0; pad]].concat()
-    }
 
     fn segment(entries: &[(u64, u64)], commit: u64) -> Vec<u8> {
         let mut crc = 77;
@@ -302,6 +337,27 @@ mod tests {
             let intact = read(&bytes, chunk_size);
             prop_assert!(summary.last <= intact.last);
             prop_assert!(summary.end != WalState::Damaged || cut == 0, "{summary:?}");
+        }
+
+        #[test]
+        fn commit_record_keeps_every_complete_entry_and_commits_the_last(
+            terms in prop::collection::vec(1_u64..1 << 40, 1..30),
+            first_index in 1_u64..1 << 60,
+            missing_bytes in 0_usize..200,
+        ) {
+            let entries = Vec::from_iter(terms.into_iter().zip(first_index..));
+            let mut bytes = segment(&entries, first_index - 1);
+            bytes.truncate(bytes.len().saturating_sub(missing_bytes));
+            let before = read(&bytes, 64);
+
+            let commit = before.commit_all("0.wal");
+            prop_assert_eq!(commit.is_some(), before.last.is_some());
+            if let Some(commit) = commit {
+                let after = read(&[&bytes[..usize::try_from(commit.offset).unwrap()], &commit.frame].concat(), 64);
+                let expected = (before.last, before.last.map(|last| last.index), WalState::Intact);
+                prop_assert_eq!((after.last, after.commit, after.end), expected);
+                prop_assert_eq!(after.commit_all("0.wal"), Some(commit));
+            }
         }
 
         #[test]

@@ -21,6 +21,12 @@ pub struct ExcludedRevision {
 
 #[quorate_macros::boxed_futures]
 impl Store {
+    /// Empty unless a step has left a notice.
+    pub async fn operation_notice(&self, id: &OperationId) -> Result<String> {
+        let query = sqlx::query("SELECT notice FROM operations WHERE id = ?").bind(id.as_str());
+        self.reader().optional(query, READ_ACTION).await?.map_or(Ok(String::new()), |row| row.cell("notice"))
+    }
+
     /// The observations of all recoveries of a cluster.
     pub async fn excluded_revisions(&self, cluster: &ClusterId) -> Result<Vec<ExcludedRevision>> {
         let query = sqlx::query(
@@ -41,6 +47,11 @@ impl Store {
 
 #[quorate_macros::boxed_futures]
 impl Tx {
+    pub async fn set_operation_notice(&mut self, id: &OperationId, notice: &str) -> Result<()> {
+        let query = sqlx::query("UPDATE operations SET notice = ? WHERE id = ?").bind(notice).bind(id.as_str());
+        self.execute(query, WRITE_ACTION).await.map(drop)
+    }
+
     pub async fn record_excluded_revision(&mut self, seen: &ExcludedRevision) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO excluded_revisions VALUES (?1, ?2, ?3, ?4)

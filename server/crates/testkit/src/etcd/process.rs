@@ -70,6 +70,11 @@ impl EtcdProcess {
         self.config.client_url = client_url.to_owned();
     }
 
+    /// Passes this flag from the next start on.
+    pub fn add_flag(&mut self, flag: &str) {
+        self.startup_flags.push(flag.to_owned());
+    }
+
     /// Runs this version from the next start on.
     pub fn set_version(&mut self, version: &str) {
         self.binary = super::etcd_binary(version);

@@ -63,6 +63,19 @@ pub enum WalState {
     Damaged,
 }
 
+/// The change to a copy of a WAL that commits all of its entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WalCommit {
+    /// The file name of the newest segment.
+    pub segment: String,
+    /// Where the segment is cut. Only votes, commit indexes and a torn record can follow.
+    pub offset: u64,
+    /// The record to append.
+    pub frame: Vec<u8>,
+    /// The output of `cksum` for a segment that ends with a torn record; otherwise empty.
+    pub torn_checksum: String,
+}
+
 /// The state of a surviving member's data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -92,6 +105,8 @@ pub struct SurvivingData {
     pub db_bytes: JsonU64,
     /// Total size in bytes of the database, Raft snapshots and WAL.
     pub bytes: JsonU64,
+    #[serde(skip)]
+    pub wal_commit: Option<WalCommit>,
 }
 
 impl SurvivingData {
@@ -106,9 +121,9 @@ impl SurvivingData {
         self.commit.max(self.consistent_index)
     }
 
-    /// Returns an upper bound for the revision after replaying the WAL. Each entry creates at most one revision.
-    pub fn revision_upper_bound(&self) -> Option<JsonU64> {
-        let last_index = self.commit.or(self.last.map(|last| last.index));
+    /// Returns an upper bound for the revision after replaying the WAL up to `last_index`. Each entry creates at most one
+    /// revision.
+    pub fn revision_upper_bound(&self, last_index: Option<JsonU64>) -> Option<JsonU64> {
         let unapplied = match (last_index, self.consistent_index) {
             (Some(last_index), Some(applied)) => last_index.0.saturating_sub(applied.0),
             _ => 0,

@@ -254,9 +254,15 @@ impl RecoveryPlanBuilder<'_> {
             let Some((host, path, bytes)) = self.source_database() else {
                 return restore.lane(ReversibleActions::default());
             };
-            let transfer = self.transfer_action(restore, host, &path, bytes);
+            let mut transfer = vec![self.transfer_action(restore, host, &path, bytes)];
+            // A resumed operation can skip the lane of the temporary etcd.
+            if let DataSource::DatabaseAndWal { temp_etcd, .. } = &self.source
+                && restore.member_host.host.id == *host
+            {
+                transfer.push(temp_etcd.dropped_tail_notice());
+            }
             // The checksum is unknown at planning time. The file moves only between these hosts, through the console.
-            let work = restore.spec.prepare_with_transfer(vec![transfer], processing_timeout_seconds(bytes), false);
+            let work = restore.spec.prepare_with_transfer(transfer, processing_timeout_seconds(bytes), false);
             Lane { unless: Some(restore.spec.is_prepared()), ..restore.lane(work) }
         })
     }

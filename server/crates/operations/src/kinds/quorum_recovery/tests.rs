@@ -23,6 +23,7 @@ fn member_data(term: u64, index: u64) -> SurvivingData {
         alarms: Vec::new(),
         db_bytes: JsonU64(20 << 20),
         bytes: JsonU64(90 << 20),
+        wal_commit: None,
     }
 }
 

@@ -2,12 +2,14 @@
 # Starts a temporary etcd on a duplicate of a cold copy. etcd is ready once it has applied the WAL, and a clean stop
 # commits the result. Its database file is then equivalent to a snapshot, and needs neither a copy nor a login.
 # Data disks are often mounted noexec. If the uploaded etcd cannot run, the installed etcd is used.
+# The duplicate's whole WAL is committed first. If that fails, the file `tail-dropped` records it.
 # Needs: systemd-run systemctl
 set -eu
 unit=$1 scratch=$2 from=$3 user=$4 group=$5 limit=$6 etcd=$7
+shift 7
 umask 077
 end() { systemctl stop "$unit.service" 2>/dev/null || :; systemctl reset-failed "$unit.service" 2>/dev/null || :; }
-fail() { journalctl --unit "$unit" --lines 25 --no-pager --output cat; exit 1; }
+show_log() { journalctl --unit "$unit" --lines 25 --no-pager --output cat || :; }
 end
 trap end EXIT
 cd "$scratch"
@@ -15,13 +17,15 @@ cd "$scratch"
 if command -v setpriv >/dev/null && [ "$(id -u)" = 0 ]; then
   id "$user" >/dev/null 2>&1 && setpriv --reuid="$user" --regid="$group" --init-groups test -w "$scratch" || user=0 group=0
 fi
-rm -rf -- data bin saved.db
-(
+rm -rf -- bin saved.db tail-dropped
+duplicate() {
+  rm -rf -- data
   mkdir -- data
   cp --reflink=auto --archive -- "$from/member" data/member
   if [ -d "$from/wal" ]; then mkdir -p data/member/wal; cp --reflink=auto --archive -- "$from/wal/." data/member/wal/; fi
   chown -R -- "$user:$group" data
-) &
+}
+duplicate &
 copying=$!
 mkdir -m 0755 -- bin
 if [ -e etcd.tar.gz ]; then
@@ -36,13 +40,27 @@ if [ -e etcd.tar.gz ]; then
 fi
 "$etcd" --version | head -n 1
 wait "$copying"
-systemd-run --unit="$unit" --service-type=notify --quiet \
-  --property=User="$user" --property=Group="$group" --property=WorkingDirectory="$scratch" --property=UMask=0077 \
-  --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=Nice=10 \
-  --property=TimeoutStartSec="$limit" --property=RuntimeMaxSec="$limit" \
-  -- "$etcd" --config-file "$scratch/etcd.conf" || fail
-systemctl stop "$unit.service"
-[ "$(systemctl show -p Result "$unit.service")" = Result=success ] || fail
+apply_wal() {
+  end
+  systemd-run --unit="$unit" --service-type=notify --quiet \
+    --property=User="$user" --property=Group="$group" --property=WorkingDirectory="$scratch" --property=UMask=0077 \
+    --property=PrivateNetwork=yes --property=NoNewPrivileges=yes --property=Nice=10 \
+    --property=TimeoutStartSec="$limit" --property=RuntimeMaxSec="$limit" \
+    -- "$etcd" --config-file "$scratch/etcd.conf" &&
+    systemctl stop "$unit.service" && [ "$(systemctl show -p Result "$unit.service")" = Result=success ] && return
+  show_log
+  return 1
+}
+if [ $# = 0 ]; then
+  apply_wal
+elif ! { commit_wal "data/member/wal/$1" "$2" "$3" "$4" && apply_wal; }; then
+  echo 'cannot replay the whole WAL; replaying it up to its commit index'
+  end
+  duplicate
+  : >tail-dropped
+  sync .
+  apply_wal
+fi
 db=data/member/snap/db
 # bbolt preallocates 16 MiB, which would be sent to every other member. Its two meta pages have the page size and count.
 number() { od -An -t "u$1" -N "$1" -j "$2" "$db" 2>/dev/null; }

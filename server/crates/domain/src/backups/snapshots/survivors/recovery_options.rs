@@ -84,8 +84,7 @@ struct RecoveryContext<'a> {
 }
 
 impl RecoveryContext<'_> {
-    /// Returns the options that use a member's WAL. etcd keeps only entries that the member knows to be committed, so a
-    /// shorter WAL with a higher commit index loses less.
+    /// Returns the options that use a member's WAL, in Raft's order: by the term and then the index of the last entry.
     fn wal_options(&self) -> Vec<OptionWithRevision> {
         let source = |survivor: &Survivor, data: &SurvivingData| {
             let refused = match data.log_end {
@@ -100,9 +99,32 @@ impl RecoveryContext<'_> {
                 data_loss: self.describe_data_loss_with_wal(data),
                 refused,
             };
-            Some((data.revision_upper_bound().filter(|_| self.is_current_history(data)), option))
+            Some((
+                data.revision_upper_bound(self.last_valid_index(data)).filter(|_| self.is_current_history(data)),
+                option,
+            ))
         };
-        self.member_options(SurvivingData::known_commit_index, source)
+        let mut options = self.member_options(|data| (self.is_current_history(data), data.last), source);
+
+        // The revisions are estimates, and must not change that order.
+        let mut limit = JsonU64(u64::MAX);
+        let available = options.iter_mut().filter(|(_, option)| option.refused.is_empty());
+        for revision in available.filter_map(|(revision, _)| revision.as_mut()) {
+            limit = limit.min(*revision);
+            *revision = limit;
+        }
+        options
+    }
+
+    /// The end of the entries that the other members can have too. A later leader may have replaced those that were not
+    /// committed.
+    fn last_valid_index(&self, data: &SurvivingData) -> Option<JsonU64> {
+        let term = |data: &SurvivingData| data.last.map(|last| last.term);
+        let mut others = self.members.iter().filter_map(|member| member.data.as_ref());
+        match others.any(|other| self.is_current_history(other) && term(other) > term(data)) {
+            true => data.known_commit_index(),
+            false => data.known_commit_index().max(data.last.map(|last| last.index)),
+        }
     }
 
     /// Returns the options that use only a member's database.
@@ -122,9 +144,9 @@ impl RecoveryContext<'_> {
     }
 
     /// Builds an option for each member that has data, in descending order of `sort_key`.
-    fn member_options(
+    fn member_options<K: Ord>(
         &self,
-        sort_key: fn(&SurvivingData) -> Option<JsonU64>,
+        sort_key: impl Fn(&SurvivingData) -> K,
         build: impl Fn(&Survivor, &SurvivingData) -> Option<OptionWithRevision>,
     ) -> Vec<OptionWithRevision> {
         let with_data = self.members.iter().filter_map(|survivor| Some((survivor, survivor.data.as_ref()?)));
@@ -206,25 +228,22 @@ impl RecoveryContext<'_> {
 
     /// Describes the data loss of a recovery from a survivor's database and WAL.
     fn describe_data_loss_with_wal(&self, data: &SurvivingData) -> String {
-        let known_commit_index = data.known_commit_index().unwrap_or_default();
-        let last = data.last.map_or(0, |last| last.index.0);
-        let known_loss = match self.count_missing_entries(data, known_commit_index) {
+        let last_valid = self.last_valid_index(data);
+        let known_loss = match self.count_missing_entries(data, last_valid.unwrap_or_default()) {
             0 => None,
             1 => Some("1 entry committed on other members is lost.".to_owned()),
             n => Some(format!("{} committed on other members are lost.", format_entries(n))),
         };
         let mut sentences: Vec<String> = known_loss
             .into_iter()
-            .chain(self.describe_missing_revisions(data, data.revision_upper_bound()))
+            .chain(self.describe_missing_revisions(data, data.revision_upper_bound(last_valid)))
             .chain(self.describe_unknown_data_loss())
             .collect();
         if sentences.is_empty() {
             sentences.push("No entries known to be committed are lost.".into());
         }
-        if last > known_commit_index.0 {
-            // etcd discards uncommitted entries when it starts a new single-member cluster.
-            let discarded = format_entries(last - known_commit_index.0);
-            sentences.push(format!("etcd discards {discarded} beyond the commit index in this WAL."));
+        if data.last.map(|last| last.index) > last_valid {
+            sentences.push("This WAL ends with entries that a later leader may have replaced.".into());
         }
         sentences.push(UNDETECTABLE_LOSS_MESSAGE.into());
         sentences.join(" ")

@@ -16,6 +16,7 @@ pub(super) fn member(n: u8, state: SurvivorState, position: Option<(u64, u64, u6
         alarms: Vec::new(),
         db_bytes: JsonU64(1),
         bytes: JsonU64(2),
+        wal_commit: None,
     });
     Survivor {
         member: format!("m{n}"),

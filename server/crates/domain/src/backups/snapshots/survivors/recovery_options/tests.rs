@@ -82,7 +82,7 @@ fn each_snapshot_is_listed_with_its_data_loss_or_the_reason_it_is_unusable() {
 
 #[test]
 fn recent_snapshot_ranks_above_a_stale_member() {
-    let stale = [member(1, SurvivorState::Running, Some((4, 300, 290, 280)))];
+    let stale = [member(1, SurvivorState::Running, Some((4, 290, 285, 280)))];
     let options =
         options_for(&stale, &[snapshot_at(1, "cafe", 9_000), snapshot_at(2, "cafe", 705), snapshot_at(3, "cafe", 500)]);
     assert_eq!(labels(&options), ["1.db", "log m1", "2.db", "database m1", "3.db"]);
@@ -129,7 +129,7 @@ fn recovery_options_with_a_different_cluster_id_are_not_ranked_by_revision() {
 
 #[test]
 fn data_loss_includes_revisions_that_the_console_observed() {
-    let members = [member(1, SurvivorState::Running, Some((5, 300, 290, 290)))];
+    let members = [member(1, SurvivorState::Running, Some((5, 290, 280, 280)))];
     let loss = |revision| {
         let revision_samples = [(Timestamp(0), JsonU64(5)), (Timestamp(60_000), JsonU64(revision))];
         recovery_options(&cluster_id(), &members, &[], &revision_samples, Timestamp(0)).remove(0).data_loss
@@ -144,15 +144,12 @@ fn data_loss_includes_revisions_that_the_console_observed() {
 #[test]
 fn data_loss_counts_missing_committed_entries() {
     let members = [
-        member(1, SurvivorState::Running, Some((5, 300, 290, 280))),
+        member(1, SurvivorState::Running, Some((5, 290, 285, 280))),
         member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
     ];
     let ([wal_loss, database_only_loss], [second_wal_loss, second_database_only_loss]) =
         (data_loss(&members, 0), data_loss(&members, 1));
-    assert!(
-        wal_loss.starts_with("5 entries committed on other members") && wal_loss.contains("discards 10 entries beyond"),
-        "{wal_loss}"
-    );
+    assert!(wal_loss.starts_with("5 entries committed on other members"), "{wal_loss}");
     assert!(second_wal_loss.starts_with("No entries"), "{second_wal_loss}");
     assert!(database_only_loss.starts_with("15 entries are committed but not in the database"), "{database_only_loss}");
     assert!(second_database_only_loss.starts_with("The database contains all entries"), "{second_database_only_loss}");
@@ -160,12 +157,33 @@ fn data_loss_counts_missing_committed_entries() {
 }
 
 #[test]
-fn higher_commit_index_ranks_above_a_longer_wal() {
+fn longer_wal_ranks_above_a_higher_commit_index() {
     let members = [
         member(1, SurvivorState::Running, Some((5, 300, 290, 280))),
         member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
     ];
+    assert_eq!(labels(&options_for(&members, &[])), ["log m1", "log m2", "database m2", "database m1"]);
+    assert!(data_loss(&members, 0)[0].starts_with("No entries known to be committed are lost."));
+}
+
+#[test]
+fn long_wal_of_a_former_leader_ranks_below_a_later_term_and_hides_no_loss() {
+    let members = [
+        member(1, SurvivorState::Running, Some((4, 900, 280, 280))),
+        member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
+    ];
     assert_eq!(labels(&options_for(&members, &[])), ["log m2", "database m2", "log m1", "database m1"]);
+
+    let [loss, _] = data_loss(&members, 0);
+    assert!(loss.starts_with("15 entries committed on other members") && loss.contains("a later leader"), "{loss}");
+}
+
+#[test]
+fn shorter_wal_stays_behind_even_if_its_estimated_revision_is_higher() {
+    let mut shorter = member(2, SurvivorState::Running, Some((5, 299, 200, 200)));
+    shorter.data.as_mut().unwrap().revision = Some(JsonU64(700));
+    let members = [member(1, SurvivorState::Running, Some((5, 300, 300, 300))), shorter];
+    assert_eq!(labels(&options_for(&members, &[]))[0], "log m1");
 }
 
 #[test]
@@ -189,7 +207,7 @@ fn unreadable_or_moved_data_is_reported_as_unknown_loss() {
 #[test]
 fn data_loss_uses_the_singular_for_one_entry() {
     let members =
-        [member(1, SurvivorState::Running, Some((5, 9, 8, 8))), member(2, SurvivorState::Running, Some((5, 9, 9, 8)))];
+        [member(1, SurvivorState::Running, Some((5, 8, 8, 8))), member(2, SurvivorState::Running, Some((5, 9, 9, 8)))];
     let [wal_loss, database_only_loss] = data_loss(&members, 0);
     assert!(wal_loss.starts_with("1 entry committed on other members is lost."), "{wal_loss}");
     assert!(database_only_loss.starts_with("1 committed entry is not in the database"), "{database_only_loss}");
@@ -200,6 +218,6 @@ fn an_applied_entry_is_not_reported_as_lost() {
     let loss = |applied| {
         options_for(&[member(1, SurvivorState::Running, Some((2, 42, 41, applied)))], &[]).remove(0).data_loss
     };
-    assert!(!loss(42).contains("discards"), "{}", loss(42));
-    assert!(loss(41).contains("discards 1 entry beyond"), "{}", loss(41));
+    assert!(loss(42).starts_with("No entries"), "{}", loss(42));
+    assert_eq!(loss(41), loss(42), "an entry that is not applied yet is replayed");
 }

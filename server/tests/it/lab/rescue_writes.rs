@@ -1,0 +1,104 @@
+//! A quorum recovery keeps the writes that the survivor's WAL holds, or says that it has not.
+
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use futures::future::join_all;
+use quorate_etcd::etcd_client::Client;
+use quorate_etcd::{MemberClient, MemberEndpoint};
+use quorate_testkit::app::text;
+use quorate_testkit::until::until;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::Duration;
+
+impl LabCluster {
+    async fn of_version(version: &str, members: usize) -> Self {
+        let env = LabEnv::new(members).await;
+        let params = env.install_params_with(&json!({"version": version}));
+        Self::install(env, members, params).await
+    }
+
+    fn recovery_from(&self, survivor: usize) -> Value {
+        let lost = self.env.host_ids.iter().filter(|id| **id != self.env.host_ids[survivor]);
+        json!({"cluster": self.id, "unfenced": Vec::from_iter(lost)})
+    }
+
+    /// The keys under `w/` in the output of a command.
+    async fn keys_in(&self, host: usize, command: &str) -> BTreeSet<String> {
+        let output = self.exec(host, &format!("{command} | grep -aoE 'w/[0-9]+/[0-9]+/'")).await;
+        output.lines().map(str::to_owned).collect()
+    }
+}
+
+async fn assert_acknowledged_writes_survive(version: &str) {
+    let cluster = LabCluster::of_version(version, 3).await;
+    let (lab, leader) = (&cluster.env.lab, cluster.leader_index().await);
+    let (survivor, down) = ((leader + 1) % 3, (leader + 2) % 3);
+    // Now every acknowledged write is in the survivor's WAL.
+    lab.kill(cluster.host(down)).await;
+
+    let endpoint = MemberEndpoint::direct(format!("http://{}:2379", cluster.host(leader).address));
+    let (client, acknowledged) = (MemberClient::connect(&endpoint).unwrap(), Mutex::new(BTreeSet::new()));
+    let write = async |writer: usize| {
+        for n in 0.. {
+            let key = format!("w/{writer}/{n}/");
+            let put = async |mut etcd: Client| Ok(etcd.put(key.clone(), "v", None).await?);
+            if client.call(Duration::from_secs(10), &put).await.is_err() {
+                break;
+            }
+            acknowledged.lock().unwrap().insert(key);
+        }
+    };
+    let cut_power = async {
+        until(TIMEOUT, "the writers are busy", async || acknowledged.lock().unwrap().len() > 1000).await;
+        lab.kill(cluster.host(survivor)).await;
+        lab.kill(cluster.host(leader)).await;
+    };
+    tokio::join!(join_all((0..64).map(write)), cut_power);
+
+    lab.start(cluster.host(survivor)).await;
+    let held = cluster.keys_in(survivor, "cat /var/lib/etcd/member/wal/*.wal").await;
+    cluster.run_and_proceed("rescue_cluster", cluster.recovery_from(survivor)).await;
+
+    let recovered = cluster.keys_in(survivor, "etcdctl get w/ --prefix --keys-only").await;
+    let acknowledged = acknowledged.into_inner().unwrap();
+    assert_eq!(Vec::from_iter(acknowledged.union(&held).filter(|key| !recovered.contains(*key))), [""; 0]);
+    cluster
+        .exec(
+            survivor,
+            "cd /var/lib/etcd; for f in aside-*/member/wal/*.wal; do cmp $f copy-*/member/wal/${f##*/}; done",
+        )
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_keeps_every_acknowledged_write_on_3_5() {
+    assert_acknowledged_writes_survive("3.5.16").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_keeps_every_acknowledged_write_on_3_6() {
+    assert_acknowledged_writes_survive("3.6.17").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_keeps_every_acknowledged_write_on_3_7() {
+    assert_acknowledged_writes_survive("3.7.4").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_that_cannot_replay_the_whole_wal_says_so_before_it_opens() {
+    let (cluster, params) = LabCluster::without_quorum().await;
+    let fail_once = r#"case "$*" in *quorate-rescue-*notify*) [ -e /run/failed ] || { touch /run/failed; exit 1; } ;; esac
+        exec /usr/bin/systemd-run "$@""#;
+    cluster.env.lab.fake_program(cluster.host(0), "systemd-run", fail_once).await;
+
+    let app = &cluster.env.app;
+    let operation = app.run_until("waiting", "rescue_cluster", params).await;
+    let reason = text(&app.get(&format!("/operations/{operation}")).await["summary"]["reason"]);
+    assert!(reason.contains("Clients may have seen those writes succeed"), "{reason}");
+
+    app.finish_with_action(&operation, "proceed").await;
+    cluster.assert_quorum_recovered().await;
+}
