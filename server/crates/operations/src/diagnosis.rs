@@ -22,6 +22,7 @@ use crate::effect::{ClusterTarget, MemberTarget, StartChange};
 use crate::error::CallError;
 use futures::future::join_all;
 use probe::RepairFacts;
+pub(crate) use probe::opened_paths;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::listeners::metrics_listener;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};

@@ -377,6 +377,10 @@ pub enum Condition {
     NoNewerData {
         members: Vec<String>,
     },
+    /// The old member data in these paths on the lane's host has not come back into use.
+    Unused {
+        paths: Vec<String>,
+    },
     /// The member reports itself as the leader. False if it does not respond.
     Leads {
         cluster: ClusterTarget,

@@ -342,6 +342,10 @@ impl StepExecutor {
             }
             Condition::Host(state) => return Box::pin(self.check_host_state(location, state)).await,
             Condition::NoNewerData { members } => return self.check_no_newer_data(members).await,
+            Condition::Unused { paths } => {
+                let LaneLocation::Host { id, .. } = location else { return Ok(Err("not a host".into())) };
+                return Ok(self.planner.check_unused(id, paths).await);
+            }
             Condition::StillDown { cluster, member } => return Box::pin(self.check_still_down(cluster, member)).await,
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision, snapshot } => {

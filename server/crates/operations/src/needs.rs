@@ -207,6 +207,7 @@ fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
         | Condition::Prints { .. }
         | Condition::Serves { .. }
         | Condition::NoNewerData { .. }
+        | Condition::Unused { .. }
         | Condition::WouldRestart { .. } => None,
         Condition::Host(state) => state.cluster(),
         Condition::MembersAgree { cluster, .. }

@@ -201,6 +201,7 @@ pub fn describe_condition(condition: &Condition) -> String {
         Condition::WouldRestart { member, .. } => format!("{member} would come back from a restart"),
         Condition::Host(state) => state.summary(),
         Condition::NoNewerData { members } => format!("the console has seen no newer data on {}", members.join(", ")),
+        Condition::Unused { paths } => format!("etcd would not open {}", paths.join(", ")),
         Condition::StillDown { member, .. } => format!("{} is still down", member.name),
         Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }

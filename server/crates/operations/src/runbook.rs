@@ -317,6 +317,8 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
         Condition::NoQuorum { cluster, .. } => etcdctl::no_quorum(login, cluster),
         // A script does not poll the members while it waits.
         Condition::NoNewerData { .. } => "true".into(),
+        // The command that deletes the paths checks them against the configuration files of the review.
+        Condition::Unused { .. } => "true".into(),
         Condition::Serves { member, peer, path, .. } => {
             let url = if *peer { &member.peer_url } else { &member.client_url };
             let script = r#"file=$(openssl x509 -in "$2") &&

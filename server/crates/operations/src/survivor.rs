@@ -5,7 +5,9 @@
 mod read;
 mod wal;
 
-pub use read::{DataDirState, StoredMember, inspect_data_dir, stored_members, stored_version, wal_dir_of};
+pub use read::{
+    DataDirState, StoredMember, inspect_data_dir, stored_members, stored_revision, stored_version, wal_dir_of,
+};
 
 #[cfg(test)]
 mod tests;

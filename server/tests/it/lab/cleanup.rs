@@ -83,6 +83,43 @@ async fn soak_cleanup_frees_a_full_disk_and_gives_up_the_revert() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_old_data_that_came_back_into_use_is_kept() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let (env, app) = (&cluster.env, &cluster.env.app);
+    cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
+    let is_data = |item: &Value| item["kind"] == "member_data";
+    let blocked = async || leftovers(env).await.into_iter().find(is_data).expect("the old data")["blocked"].to_string();
+    let use_data_dir = async |path: &str| {
+        cluster
+            .exec(0, &format!("systemctl stop etcd; sed -i 's|^data-dir:.*|data-dir: {path}|' /etc/etcd/etcd.conf"))
+            .await
+    };
+    assert_eq!(blocked().await, "null");
+
+    // The first attempt fails, and the data comes back into use before the retry.
+    env.lab.fake_program(cluster.host(0), "mv", "exit 1").await;
+    env.lab
+        .fake_program(cluster.host(0), "find", r#"case "$*" in *-delete*) exit 1 ;; esac; exec /usr/bin/find "$@""#)
+        .await;
+    let cleanup = app.run_until("stuck", "clean_up", select(&leftovers(env).await, is_data)).await;
+    cluster.exec(0, "cd /usr/local/bin; rm mv find; ln -s /var/lib/etcd/aside-* /srv/back").await;
+    use_data_dir("/srv/back").await;
+    app.apply_action(&cleanup, "retry").await;
+    let reason = text(&app.wait_and_assert_state(&cleanup, "stuck").await["summary"]["reason"]);
+    assert!(reason.contains("may be in use"), "{reason}");
+    app.finish_with_action(&cleanup, "skip").await;
+    assert!(blocked().await.contains("uses these files"));
+
+    use_data_dir("[").await;
+    assert!(blocked().await.contains("cannot tell"));
+
+    use_data_dir("/srv/back").await;
+    cluster.exec(0, "systemctl start etcd && etcdctl put /by-hand 1").await;
+    use_data_dir("/var/lib/etcd").await;
+    assert!(blocked().await.contains("since it was set aside"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_paused_operation_continues_after_a_cleanup() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let (env, app) = (&cluster.env, &cluster.env.app);

@@ -6,6 +6,7 @@ use crate::operations::Operations;
 use crate::permit::{Permit, act, scope_of};
 use futures::{StreamExt, stream};
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::Replaces;
 use quorate_domain::operations::cleanup::{Footprint, Leftover, Leftovers, Records, UncheckedHost};
 use quorate_domain::redaction::redact_message;
 use quorate_domain::{Action, OperationId, Problem, SnapshotId, Timestamp};
@@ -58,7 +59,17 @@ impl Operations {
         let clusters = self.store.clusters().await?;
         let newest_backups = self.store.newest_backups(None, &[]).await?;
 
+        let mut restores = BTreeMap::new();
+        for footprint in footprints.iter().filter(|own| own.kind.is_some_and(|kind| kind.replaces() == Replaces::Data))
+        {
+            if let Some(cluster) = footprint.cluster.as_ref().filter(|cluster| !restores.contains_key(*cluster)) {
+                restores.insert(cluster.clone(), self.store.restore_history(cluster).await?);
+            }
+        }
+
         Ok(Records {
+            restores,
+            safety_snapshots: self.store.safety_snapshots().await?,
             footprints,
             unfinished: unfinished.into_iter().map(|row| (row.id, row.plan_json)).collect(),
             clusters,
@@ -110,9 +121,9 @@ impl Operations {
         }
 
         let vaults = self.store.vaults().await?;
-        for snapshot in self.store.safety_snapshots().await? {
+        for snapshot in &records.safety_snapshots {
             let storage = vaults.iter().find(|row| row.vault.id == snapshot.vault);
-            items.extend(storage.and_then(|row| records.snapshot_item(&snapshot, &row.vault.name)));
+            items.extend(storage.and_then(|row| records.snapshot_item(snapshot, &row.vault.name)));
         }
 
         items.sort_by_cached_key(|item| (item.host.is_none(), item.location.clone(), std::cmp::Reverse(item.bytes)));

@@ -33,6 +33,13 @@ impl RestoreHistory {
         current.saturating_sub(from).saturating_sub(self.bumps_in_effect().iter().map(overlap).sum())
     }
 
+    /// The number of writes that the operation with `token` discarded, if the data that it replaced has this revision.
+    pub fn discarded_writes(&self, token: &str, revision: u64) -> Option<u64> {
+        let index = self.0.iter().position(|restore| restore.token == token)?;
+        let kept = &self.0[self.reverted_index(&self.0[index]).unwrap_or(index)];
+        Some(Self(self.0[..index].to_vec()).writes_between(kept.bump.start, revision))
+    }
+
     /// The writes that a log lacks if it ends at `end`, and resumes with a base snapshot of `revision` at `at`.
     pub fn log_gap(&self, end: &RecorderPosition, revision: u64, at: Timestamp) -> Option<LogGap> {
         let gap = |after: u64, before: u64| (after + 1 < before).then_some(LogGap { after, before, found_at: at });

@@ -299,7 +299,7 @@ fn named_files(config: &MemberConfig) -> Vec<&str> {
 }
 
 /// The programs and directories of the unit, and the files that the settings name, as paths on the host. A log counts by its directory.
-pub(super) fn opened_paths(config: &MemberConfig) -> Vec<String> {
+pub(crate) fn opened_paths(config: &MemberConfig) -> Vec<String> {
     let log_directories = log_files(config).filter_map(|path| Some(path.rsplit_once('/')?.0));
     let named = named_files(config).into_iter().chain(log_directories).filter_map(|path| config.host_path(path));
 

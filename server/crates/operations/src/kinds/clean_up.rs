@@ -2,17 +2,18 @@
 //! No step needs etcd or free space on a host.
 
 use crate::context::Planner;
-use crate::effect::{Action, Effect, LaneLocation};
+use crate::effect::{Action, Condition, Effect, LaneLocation};
 use crate::error::PlanError;
 use crate::leftovers::delete_commands;
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
+use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::cleanup::{CleanUpParams, Leftover, Leftovers, host_of_item};
+use quorate_domain::operations::cleanup::{CleanUpParams, Leftover, LeftoverKind, Leftovers, host_of_item};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::{format_bytes, pluralize};
 use std::collections::BTreeSet;
@@ -32,13 +33,17 @@ pub(super) async fn plan(planner: &Planner, mut params: CleanUpParams) -> Result
 
     let found = planner.hosts.leftovers(planner, &hosts).await?;
     let clusters = planner.clusters.all_clusters().await?;
-    build_plan(&params, &found, &hosts, clusters)
+
+    // If the paths are unknown, the listing has blocked the member data.
+    let lookups: Vec<_> = hosts.iter().map(|host| planner.paths_opened_at_start(host)).collect();
+    let opened: Vec<_> = join_all(lookups).await.into_iter().map(Result::unwrap_or_default).collect();
+    build_plan(&params, &found, (&hosts, &opened), clusters)
 }
 
 fn build_plan(
     params: &CleanUpParams,
     found: &Leftovers,
-    hosts: &[HostSummary],
+    (hosts, opened): (&[HostSummary], &[BTreeSet<String>]),
     mut clusters: Vec<ClusterRecord>,
 ) -> Result<Plan, PlanError> {
     let (mut items, mut checks) = (Vec::new(), Vec::new());
@@ -69,7 +74,7 @@ fn build_plan(
         other_clusters: clusters.iter().skip(1).map(|record| record.id.clone()).collect(),
         // Any operation on a host can use its caches.
         hosts: items.iter().filter(|item| item.operation.is_none()).filter_map(|item| item.host.clone()).collect(),
-        steps: steps(&items, hosts),
+        steps: steps(&items, hosts, opened),
         checks,
         warnings: consequences.into_iter().collect(),
         point_of_no_return: Some(0),
@@ -99,14 +104,18 @@ fn select<'a>(found: &'a Leftovers, id: &str) -> Result<&'a Leftover, (&'a str, 
     })
 }
 
-fn steps(items: &[&Leftover], hosts: &[HostSummary]) -> Vec<Step> {
+fn steps(items: &[&Leftover], hosts: &[HostSummary], opened: &[BTreeSet<String>]) -> Vec<Step> {
     let lane = |location: LaneLocation, actions: Vec<Action>| {
         (!actions.is_empty()).then(|| Lane::new(location, ReversibleActions { actions, undo: Vec::new() }))
     };
-    let host_lane = |host: &HostSummary| {
+    let host_lane = |(host, opened): (&HostSummary, &BTreeSet<String>)| {
         let own = items.iter().filter(|item| item.host.as_ref() == Some(&host.id));
+        let data = own.clone().filter(|item| item.kind == LeftoverKind::MemberData).flat_map(|item| item.paths.clone());
+        let guard = unused_guard(data.collect());
+
         let paths: Vec<&str> = own.flat_map(|item| &item.paths).map(String::as_str).collect();
-        lane(LaneLocation::for_host(host), delete_commands(&paths).into_iter().map(Action::from).collect())
+        let deletions = delete_commands(&paths, opened).into_iter().map(Action::from);
+        lane(LaneLocation::for_host(host), guard.into_iter().chain(deletions).collect())
     };
 
     let stored = items.iter().filter(|item| item.host.is_none());
@@ -114,16 +123,22 @@ fn steps(items: &[&Leftover], hosts: &[HostSummary]) -> Vec<Step> {
     let console_lane = lane(LaneLocation::Console, stored.map(Action::from).collect());
 
     let steps = [
-        Step::new("hosts", "Delete the files on the hosts", hosts.iter().filter_map(host_lane).collect()),
+        Step::new("hosts", "Delete the files on the hosts", hosts.iter().zip(opened).filter_map(host_lane).collect()),
         Step::new("storage", "Delete the files in backup storage and on the console", Vec::from_iter(console_lane)),
     ];
     steps.into_iter().filter(|step| !step.lanes.is_empty()).map(|step| Step { skippable: true, ..step }).collect()
 }
 
+/// The step can run long after the review, for example after a retry.
+fn unused_guard(paths: Vec<String>) -> Option<Action> {
+    let otherwise = "old data may be in use, so nothing was deleted on this host. Skip this step".to_owned();
+    (!paths.is_empty()).then(|| Effect::Guard { condition: Condition::Unused { paths }, otherwise }.into())
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use quorate_domain::operations::cleanup::{LeftoverKind, Records};
+    use quorate_domain::operations::cleanup::Records;
     use quorate_domain::{Timestamp, fixtures};
 
     fn plan_for(ids: &[&str]) -> Plan {
@@ -142,7 +157,8 @@ pub(crate) mod tests {
 
         let items = vec![Leftover { id: "release".into(), ..release }, data, needed];
         let params = CleanUpParams { cluster: None, items: ids.iter().map(|id| (*id).to_owned()).collect() };
-        build_plan(&params, &Leftovers { items, unchecked: Vec::new() }, &[host], vec![cluster]).expect("a plan")
+        build_plan(&params, &Leftovers { items, unchecked: Vec::new() }, (&[host], &[BTreeSet::new()]), vec![cluster])
+            .expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
@@ -154,6 +170,7 @@ pub(crate) mod tests {
         let (data, release) = (sample_plan(), plan_for(&["release"]));
         assert!(data.can_start() && data.cluster.is_some() && data.confirm.is_some());
         assert_eq!(data.warnings, ["No revert."]);
+        assert!(matches!(data.effects().next(), Some(Effect::Guard { condition: Condition::Unused { .. }, .. })));
         assert!(release.can_start() && release.cluster.is_none() && release.confirm.is_none());
     }
 

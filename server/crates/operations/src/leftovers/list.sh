@@ -3,10 +3,18 @@
 user=$1
 shift
 
+# Data is moved or copied into a new directory with its old times. Not every file system records a creation time.
+was_written_later() {
+  created=$(stat -c %W -- "$1")
+  [ "$created" -gt 0 ] 2>/dev/null || created=$(stat -c %Y -- "$1")
+  find "$1" -xdev -type f \( -name db -o -name '*.wal' \) -newermt "@$((created + 1))" | grep -q .
+}
+
 report() {
   [ -e "$2" ] && [ ! -L "$2" ] || return 0
   flags=-
   ! is_in_use "$2" || flags=$flags,used
+  ! was_written_later "$2" || flags=$flags,written
   [ ! -d "$2/member" ] || flags=$flags,member
   [ ! -d "${2%/*}/member" ] || flags=$flags,beside
   printf '%s %s %s %s %s\n' "$1" "$(du -sB1 -- "$2" | cut -f 1)" "$(stat -c %Y -- "$2")" "$flags" "$2"

@@ -33,7 +33,7 @@ const NOT_FOUND_MESSAGE: &str = "No such file or directory";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataDirState {
-    Present(SurvivingData),
+    Present(Box<SurvivingData>),
     Empty {
         /// The newest data that was moved aside, if any.
         aside: Option<String>,
@@ -189,7 +189,7 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
         && data.db_problem.is_empty()
         && data.consistent_index <= Some(JsonU64(0))
         && data.revision <= Some(JsonU64(1));
-    Ok(if is_new { DataDirState::Empty { aside: listing.aside } } else { DataDirState::Present(data) })
+    Ok(if is_new { DataDirState::Empty { aside: listing.aside } } else { DataDirState::Present(Box::new(data)) })
 }
 
 #[derive(serde::Deserialize)]
@@ -214,6 +214,12 @@ pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMem
         bolt::members(&RemoteFile { host, path: &format!("{data_dir}/member/snap/db"), interrupted: &OnceLock::new() })
             .await?;
     stored.iter().map(|json| serde_json::from_slice(json).map_err(CallError::console)).collect()
+}
+
+/// The revision of the database in `data_dir`, if it can be read.
+pub async fn stored_revision(host: &Host, data_dir: &str) -> Option<u64> {
+    let (path, interrupted) = (format!("{data_dir}/member/snap/db"), OnceLock::new());
+    bolt::read_metadata(&RemoteFile { host, path: &path, interrupted: &interrupted }).await.ok()?.revision
 }
 
 /// The cluster version that the database in `data_dir` records.

@@ -1,14 +1,18 @@
 //! Decides which files are leftovers, which of them must stay, and what deleting the others gives up.
 
 use super::{Leftover, LeftoverKind as Kind, item_id};
+use crate::backups::restore_history::RestoreHistory;
 use crate::backups::snapshots::{Snapshot, SnapshotOrigin};
 use crate::clusters::ClusterRecord;
 use crate::hosts::HostSummary;
 use crate::json_u64::JsonU64;
 use crate::operations::OperationKind;
+use crate::plural::pluralize;
 use crate::{ClusterId, HostId, OperationId, SnapshotId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+const IN_USE: &str = "A member, a process or a mount uses these files.";
 
 /// The text that precedes an operation's token in the paths that it creates.
 const PATH_MARKERS: [(&str, Kind); 8] = [
@@ -46,6 +50,9 @@ pub struct Footprint {
     pub cluster_name: String,
     pub at: Timestamp,
     pub paths: BTreeMap<HostId, BTreeMap<String, Kind>>,
+    pub token: String,
+    /// It is a quorum recovery, or fences a member that one has excluded.
+    pub is_recovery: bool,
 }
 
 impl Footprint {
@@ -62,11 +69,34 @@ pub struct FoundPath {
     pub shared_kind: Option<Kind>,
     pub bytes: u64,
     pub modified_at: Timestamp,
+    /// A process, a mount or the next start of etcd uses it.
     pub is_in_use: bool,
+    /// Why the files of etcd's next start are unknown.
+    pub unknown_use: Option<String>,
+    /// A database or a WAL in it is newer than the directory.
+    pub was_written_later: bool,
+    /// The revision of its database.
+    pub revision: Option<u64>,
     /// It contains `member`. A rollback or a revert moves that directory back.
     pub has_member: bool,
     /// Its parent directory contains `member`.
     pub is_beside_member: bool,
+}
+
+impl FoundPath {
+    /// What the host says against deleting the path.
+    pub fn reason_to_keep(&self, kind: Kind) -> Option<String> {
+        if self.is_in_use {
+            return Some(IN_USE.into());
+        }
+        if kind == Kind::MemberData && self.was_written_later {
+            return Some(
+                "etcd has written to this data since it was set aside. Check it, and delete it by hand.".into(),
+            );
+        }
+        let reason = self.unknown_use.as_ref().filter(|_| kind == Kind::MemberData)?;
+        Some(format!("The console cannot tell which data etcd uses on this host: {}.", reason.trim_end_matches('.')))
+    }
 }
 
 /// The console's records that the rules read.
@@ -78,6 +108,8 @@ pub struct Records {
     pub unfinished: Vec<(OperationId, String)>,
     pub clusters: Vec<ClusterRecord>,
     pub newest_backups: Vec<SnapshotId>,
+    pub safety_snapshots: Vec<Snapshot>,
+    pub restores: BTreeMap<ClusterId, RestoreHistory>,
 }
 
 impl Records {
@@ -129,8 +161,9 @@ impl Records {
 
     fn host_item(&self, host: &HostSummary, kind: Kind, paths: &[&FoundPath]) -> Option<Leftover> {
         let first = paths.first()?;
-        let is_used = |found: &&FoundPath| {
-            found.is_in_use || self.data_dirs(&host.id).any(|data_dir| is_within(data_dir, &found.path))
+        let reason_to_keep = |found: &&FoundPath| {
+            let is_recorded = self.data_dirs(&host.id).any(|data_dir| is_within(data_dir, &found.path));
+            found.reason_to_keep(kind).or_else(|| is_recorded.then(|| IN_USE.into()))
         };
         let bytes = paths.iter().map(|found| found.bytes).sum();
 
@@ -138,13 +171,16 @@ impl Records {
             id: item_id(None, Some(&host.id), &first.path),
             host: Some(host.id.clone()),
             paths: paths.iter().map(|found| found.path.clone()).collect(),
-            blocked: paths.iter().any(is_used).then(|| "A member, a process or a mount uses these files.".into()),
+            blocked: paths.iter().find_map(reason_to_keep),
             ..plain_item(kind, &host.name, &first.path, bytes, first.modified_at)
         })
     }
 
     fn consequence(&self, footprint: &Footprint, host: &HostId, kind: Kind, paths: &[&FoundPath]) -> Option<String> {
-        let is_managed = self.clusters.iter().any(|record| Some(&record.id) == footprint.cluster.as_ref());
+        let is_managed = self.clusters.iter().any(|record| match &footprint.cluster {
+            Some(id) => record.id == *id,
+            None => record.name == footprint.cluster_name,
+        });
         let is_restore =
             matches!(footprint.kind, Some(OperationKind::RestoreInPlace | OperationKind::ReturnFromRestore));
         let member_lacks_data = paths.iter().any(|found| {
@@ -155,9 +191,37 @@ impl Records {
 
         let revert = (is_managed && is_restore && kind != Kind::Temporary)
             .then(|| format!("You give up reverting {}.", footprint.label()));
-        let last_copy = (kind == Kind::MemberData && (!is_managed || member_lacks_data))
-            .then(|| format!("You may lose the last copy of the data of {}.", footprint.cluster_name));
-        revert.into_iter().chain(last_copy).reduce(|first, second| format!("{first} {second}"))
+        let loss = match kind {
+            Kind::MemberData if !is_managed || member_lacks_data => {
+                Some(format!("You may lose the last copy of the data of {}.", footprint.cluster_name))
+            }
+            Kind::MemberData => self.lost_writes(footprint, paths.iter().filter_map(|found| found.revision).max()),
+            _ => None,
+        };
+        revert.into_iter().chain(loss).reduce(|first, second| format!("{first} {second}"))
+    }
+
+    /// Names the writes that old data of this revision has, and that its cluster lacks.
+    fn lost_writes(&self, footprint: &Footprint, revision: Option<u64>) -> Option<String> {
+        let history = footprint.cluster.as_ref().and_then(|cluster| self.restores.get(cluster));
+        let discarded =
+            history.zip(revision).and_then(|(history, revision)| history.discarded_writes(&footprint.token, revision));
+        let Some(count) = discarded.filter(|count| *count > 0) else {
+            // Its WAL can have more writes than its database.
+            return footprint
+                .is_recovery
+                .then(|| "You give up any writes that the quorum recovery did not keep.".into());
+        };
+
+        let origin = SnapshotOrigin::Operation { operation: footprint.operation.clone() };
+        let has_all = |snapshot: &Snapshot| {
+            snapshot.origin == origin && snapshot.is_good() && snapshot.revision >= revision.map(JsonU64)
+        };
+        let writes = format!("{} that {} discarded", pluralize(count, "revision"), footprint.label());
+        Some(match self.safety_snapshots.iter().any(has_all) {
+            true => format!("Only a safety snapshot will still have the {writes}."),
+            false => format!("You may lose the last copy of {writes}."),
+        })
     }
 
     /// Returns `None` unless an operation of this console took the snapshot.

@@ -1,6 +1,7 @@
 use super::LeftoverKind::{ConfigurationBackup, MemberData, Temporary};
 use super::*;
-use crate::backups::snapshots::{Snapshot, SnapshotOrigin};
+use crate::backups::restore_history::{PastRestore, RestoreHistory};
+use crate::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
 use crate::clusters::{ClusterMemberRecord, ClusterRecord, Layout};
 use crate::fixtures;
 use crate::operations::OperationKind::{self, ReplaceMember, RestoreInPlace};
@@ -33,6 +34,8 @@ fn records_after(kind: OperationKind) -> Records {
         cluster: Some(cluster.id.clone()),
         cluster_name: "demo".into(),
         at: Timestamp(5),
+        token: "tok".into(),
+        is_recovery: kind == OperationKind::RescueCluster,
         paths: BTreeMap::from([(fixtures::host().id, BTreeMap::from(paths))]),
     };
     Records { footprints: vec![Arc::new(footprint)], clusters: vec![cluster], ..Records::default() }
@@ -45,6 +48,9 @@ fn found(path: &str) -> FoundPath {
         bytes: 10,
         modified_at: Timestamp(9),
         is_in_use: false,
+        unknown_use: None,
+        was_written_later: false,
+        revision: None,
         has_member: path == DATA,
         is_beside_member: path == DATA,
     }
@@ -117,6 +123,62 @@ fn files_that_are_in_use_or_needed_are_blocked() {
 
     let reverting = Records { unfinished: vec![(operation(2), DATA.into())], ..records_after(RestoreInPlace) };
     assert_eq!(blocked(&reverting, found(DATA)), [true, true]);
+}
+
+#[test]
+fn member_data_stays_if_it_was_written_later_or_its_use_is_unknown() {
+    for (doubtful, reason) in [
+        (FoundPath { was_written_later: true, ..found(DATA) }, "since it was set aside"),
+        (FoundPath { unknown_use: Some("invalid YAML".into()), ..found(DATA) }, "invalid YAML"),
+    ] {
+        assert_eq!(doubtful.reason_to_keep(Temporary), None);
+        let [data, _] = items(&records_after(RestoreInPlace), doubtful);
+        assert!(data.blocked.unwrap().contains(reason));
+    }
+}
+
+#[test]
+fn deletion_names_the_discarded_writes_and_whether_a_snapshot_has_them() {
+    let mut records = records_after(OperationKind::RescueCluster);
+    let restore = |token: &str, bump| PastRestore {
+        token: token.into(),
+        reverted: None,
+        bump,
+        replaced_revision: None,
+        ended_at: Timestamp(0),
+    };
+    let history = RestoreHistory(vec![restore("earlier", 120..1120), restore("tok", 100..5100)]);
+    records.restores.insert(fixtures::cluster_record().id, history);
+    let loss = |records: &Records, revision| {
+        let [data, backup] = items(records, FoundPath { revision: Some(revision), ..found(DATA) });
+        assert_eq!(backup.consequence, None);
+        data.consequence.unwrap()
+    };
+    assert!(loss(&records, 1150).starts_with("You may lose the last copy of 50 revisions"));
+    assert!(loss(&records, 100).starts_with("You give up any writes"));
+
+    let origin = |number| SnapshotOrigin::Operation { operation: operation(number) };
+    let own = Snapshot { origin: origin(1), revision: Some(JsonU64(1150)), ..fixtures::snapshot() };
+    records.safety_snapshots =
+        vec![Snapshot { origin: origin(2), ..own.clone() }, Snapshot { state: SnapshotState::Failed, ..own.clone() }];
+    assert!(loss(&records, 1150).contains("last copy"));
+
+    records.safety_snapshots.push(own);
+    assert!(loss(&records, 1150).starts_with("Only a safety snapshot will still have the 50 revisions"));
+    assert!(loss(&records, 1151).contains("last copy"));
+}
+
+#[test]
+fn data_of_a_fenced_member_belongs_to_the_cluster_of_its_name() {
+    let consequence = |cluster_name: String| {
+        let mut records = records_after(OperationKind::FinishRemoval);
+        let footprint =
+            Footprint { cluster: None, cluster_name, is_recovery: true, ..(*records.footprints[0]).clone() };
+        records.footprints = vec![Arc::new(footprint)];
+        items(&records, found(DATA))[0].consequence.clone().unwrap()
+    };
+    assert!(consequence(fixtures::cluster_record().name).starts_with("You give up any writes"));
+    assert_eq!(consequence("gone".into()), "You may lose the last copy of the data of gone.");
 }
 
 #[test]
