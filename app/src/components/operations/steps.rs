@@ -235,6 +235,7 @@ mod tests {
             class: OperationClass::Dangerous,
             recheck_passed: None,
             approval: None,
+            cleaned_up: false,
         };
         LiveOperation::new(detail, role)
     }

@@ -147,7 +147,7 @@ fn approver_note(detail: &OperationDetail) -> Option<AnyView> {
 /// The result of a finished operation, or the reason why it is paused.
 fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
     let is_key_operation = run.with_untracked(|r| changes_keys(&r.detail.plan.kind));
-    let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan));
+    let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan).filter(|_| !r.detail.cleaned_up));
     let is_cleanup = run.with_untracked(|r| r.detail.plan.kind == OperationKind::CleanUp.name());
     let rotates_ssh_key = run.with_untracked(|r| r.detail.plan.kind == OperationKind::RotateSshKey.name());
     let waiting_title = run.with_untracked(|r| waiting_title(&r.detail.plan));

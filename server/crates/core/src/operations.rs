@@ -208,8 +208,14 @@ impl Operations {
             })
             .collect();
         let approval = self.store.approval_of_operation(id).await?;
+        let cleaned_up = match plan.params["token"].as_str() {
+            Some(token) if plan.kind == OperationKind::RestoreInPlace.name() => {
+                self.store.has_cleaned_up(token).await?
+            }
+            _ => false,
+        };
         let steps = progress.steps;
-        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval })
+        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval, cleaned_up })
     }
 
     /// Returns the output lines after a sequence number.

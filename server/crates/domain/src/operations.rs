@@ -361,6 +361,9 @@ pub struct OperationDetail {
     /// The approval request, if the operation required one.
     #[serde(default)]
     pub approval: Option<ApprovalId>,
+    /// Whether a cleanup has deleted files that this restore left, so that it cannot be reverted.
+    #[serde(default)]
+    pub cleaned_up: bool,
 }
 
 /// A line of output from a step or from the console.

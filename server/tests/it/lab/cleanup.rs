@@ -56,7 +56,9 @@ async fn soak_cleanup_frees_a_full_disk_and_gives_up_the_revert() {
     let params = select(&items, |item| item["host"] == env.host_ids[0]);
     let plan = app.plan("clean_up", params.clone()).await;
     assert!(text(&plan["warnings"][0]).contains("give up reverting"), "{plan}");
+    assert_eq!(app.get(&format!("/operations/{restore}")).await["cleaned_up"], false);
     app.run("clean_up", params).await;
+    assert_eq!(app.get(&format!("/operations/{restore}")).await["cleaned_up"], true);
     assert_eq!(cluster.exec(0, "ls -A /var/lib/etcd").await, "aside-mine\nmember\n");
     cluster.exec(0, "fallocate -l 32M /freed && rm /freed").await;
 
@@ -114,7 +116,7 @@ async fn soak_old_data_that_came_back_into_use_is_kept() {
     assert!(blocked().await.contains("cannot tell"));
 
     use_data_dir("/srv/back").await;
-    cluster.exec(0, "systemctl start etcd && etcdctl put /by-hand 1").await;
+    cluster.exec(0, "chown etcd: /srv/back/ && systemctl start etcd && etcdctl put /by-hand 1").await;
     use_data_dir("/var/lib/etcd").await;
     assert!(blocked().await.contains("since it was set aside"));
 }

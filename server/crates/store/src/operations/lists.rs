@@ -116,6 +116,15 @@ impl Store {
         Ok(self.reader().optional(query.bind(cluster.as_str()), READ_ACTION).await?.is_some())
     }
 
+    /// Whether a finished cleanup has deleted a path that is named after this token.
+    pub async fn has_cleaned_up(&self, token: &str) -> Result<bool> {
+        let query = sqlx::query(
+            "SELECT 1 FROM operations WHERE kind = 'clean_up' AND state = 'done'
+                 AND instr(plan_json ->> '$.params.items', ? || '\"') LIMIT 1",
+        );
+        Ok(self.reader().optional(query.bind(token), READ_ACTION).await?.is_some())
+    }
+
     /// The finished operations that replaced a cluster's data.
     pub async fn restore_history(&self, cluster: &ClusterId) -> Result<RestoreHistory> {
         // Not every plan records its source's revision. The replaced data is in the safety snapshots, or is the source
