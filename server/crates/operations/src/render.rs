@@ -95,9 +95,10 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         },
         Effect::Keys { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Member { call, .. } => EffectView::Etcd { call: call.etcdctl_args() },
-        Effect::Auth { call: call @ (AuthCall::StoreLogin { .. } | AuthCall::CopyLogin { .. }), .. } => {
-            EffectView::Record { description: call.summary() }
-        }
+        Effect::Auth {
+            call: call @ (AuthCall::StoreLogin { .. } | AuthCall::RemoveLogin { .. } | AuthCall::CopyLogin { .. }),
+            ..
+        } => EffectView::Record { description: call.summary() },
         Effect::Auth { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::Space { call, .. } => EffectView::Etcd { call: call.summary() },
         Effect::SaveMembers { .. } => {

@@ -106,3 +106,25 @@ async fn soak_snapshot_of_an_uninstalled_cluster_needs_no_password() {
     assert!(plain.can_write("app:first", "/a").await && !plain.can_write("", "/a").await);
     plain.env.app.wait_for(&format!("/snapshots?cluster={}", plain.id), |all| all[0]["actor"] == "console").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_console_that_is_root_by_its_certificate_keeps_that_user_after_a_rollback() {
+    let cluster = LabCluster::adopted("env-tls+fast", 1, 1).await;
+    let enable = r#"cd /root/client; name=$(openssl x509 -in client.pem -noout -subject | sed 's/.*CN *= *//')
+        for user in root "$name"; do ./etcdctl user add "$user" --no-password; ./etcdctl user grant-role "$user" root; done
+        ./etcdctl auth enable"#;
+    cluster.exec(0, enable).await;
+    let user = cluster.get("/etcd-auth").await["console_user"].clone();
+    let snapshot = cluster.take_verified_snapshot_id().await;
+
+    cluster.exec(0, "systemctl stop etcd").await;
+    let app = &cluster.env.app;
+    let restore =
+        app.run_until("waiting", "restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    app.roll_back(&restore).await;
+    cluster.exec(0, "systemctl start etcd").await;
+    cluster.wait_healthy(1).await;
+
+    assert!(user.is_string() && user != "quorate", "{user}");
+    assert_eq!(cluster.get("/etcd-auth").await["console_user"], user);
+}

@@ -13,6 +13,10 @@ pub enum AuthCall {
         access: SecretId,
         user: String,
     },
+    /// Rolls back `StoreLogin` for credentials that had no login.
+    RemoveLogin {
+        access: SecretId,
+    },
     /// Copies the login from a source cluster's credentials to the credentials of a cluster restored from its snapshot.
     CopyLogin {
         /// The source cluster's credentials.
@@ -39,6 +43,7 @@ impl AuthCall {
             Self::StoreLogin { user, .. } => {
                 format!("store an encrypted login for the etcd user {user}; generate a password if none is stored")
             }
+            Self::RemoveLogin { .. } => "remove the console's new etcd login".into(),
             Self::CopyLogin { .. } => "store the source cluster's etcd login for the new cluster".into(),
             Self::RenewLogin { .. } => "user passwd  # if the console's login has changed since the restore".into(),
             Self::EnsureRoot => "role add root, user add root, user grant-role root root  # unless they exist".into(),

@@ -62,6 +62,9 @@ impl StepExecutor {
             AuthCall::StoreLogin { access, user } => {
                 return self.store_login(access, user, self.random_password()).await;
             }
+            AuthCall::RemoveLogin { access } => {
+                return self.store_login(access, "", "".into()).await.map(|_| "removed the console's login");
+            }
             AuthCall::CopyLogin { from, to } => {
                 let source = self.planner.secrets.credentials(from).await.map_err(AttemptError::Final)?;
                 let Some((user, password)) = source.login() else { return Ok("the source cluster has no login") };

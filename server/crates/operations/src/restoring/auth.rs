@@ -24,7 +24,7 @@ pub(crate) struct RestoredAuth {
     pub access: Option<SecretId>,
     /// The restored data rejects the console, which has no login to put there.
     needs_new_login: bool,
-    store_login: Vec<Action>,
+    store_login: ReversibleActions,
     state: Option<AuthState>,
     warnings: Vec<String>,
     login_note: Option<String>,
@@ -67,7 +67,7 @@ impl RestoredAuth {
         Ok(Self {
             access: record.access.clone(),
             needs_new_login,
-            store_login: Vec::new(),
+            store_login: ReversibleActions::default(),
             state,
             warnings,
             login_note,
@@ -79,10 +79,17 @@ impl RestoredAuth {
         if self.needs_new_login {
             let access = record.access.get_or_insert_with(|| credentials_id(&record.name, token)).clone();
             self.access = Some(access.clone());
-            self.store_login = vec![
-                Effect::Auth { cluster: ClusterTarget::from(&*record), call: new_login(access) }.into(),
-                Effect::UpdateCluster(ClusterUpdate { access: self.access.clone(), ..Default::default() }).into(),
-            ];
+
+            let apply = |call: AuthCall| -> Vec<Action> {
+                let reconnect = ClusterUpdate { access: Some(access.clone()), ..Default::default() };
+                vec![
+                    Effect::Auth { cluster: ClusterTarget::from(&*record), call }.into(),
+                    Effect::UpdateCluster(reconnect).into(),
+                ]
+            };
+            // The old data may know the console only by its certificate.
+            let undo = apply(AuthCall::RemoveLogin { access: access.clone() });
+            self.store_login = ReversibleActions { actions: apply(new_login(access.clone())), undo };
         }
         self
     }
@@ -105,7 +112,8 @@ impl RestoredAuth {
 
         let call = copy.or_else(|| login_note.is_some().then(|| new_login(to.clone())));
         let access = call.is_some().then_some(to);
-        let store_login = call.map(|call| Effect::Auth { cluster, call }.into()).into_iter().collect();
+        let actions = call.map(|call| Effect::Auth { cluster, call }.into()).into_iter().collect();
+        let store_login = ReversibleActions { actions, undo: Vec::new() };
         Self { access, store_login, warnings, login_note, ..Self::default() }
     }
 
@@ -119,9 +127,8 @@ impl RestoredAuth {
             last.actions.splice(..0, self.state.map(ClusterUpdate::auth_state));
         }
 
-        if !self.store_login.is_empty() {
-            let lane =
-                Lane::new(LaneLocation::Console, ReversibleActions { actions: self.store_login, undo: Vec::new() });
+        if !self.store_login.actions.is_empty() {
+            let lane = Lane::new(LaneLocation::Console, self.store_login);
             // A new CA resets the credentials.
             let index = plan.steps_with(StepRole::CreateCa).next().map_or(0, |index| index + 1);
             plan.steps.insert(index, Step::new("copy_login", "Store the console's etcd login", vec![lane]));

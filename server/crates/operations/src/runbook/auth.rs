@@ -14,6 +14,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &AuthCall) -> String {
         AuthCall::StoreLogin { .. } | AuthCall::RegisterLogin => {
             "echo 'In Quorate, enter the password of root in the connection settings of the cluster' >&2".into()
         }
+        AuthCall::RemoveLogin { .. } => ": # the console removes its new etcd login".into(),
         AuthCall::CopyLogin { .. } => ": # the console copies its etcd login".into(),
         AuthCall::RenewLogin { .. } => ": # the console sets its current etcd password again".into(),
         AuthCall::EnsureRoot => format!(
