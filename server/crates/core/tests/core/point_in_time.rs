@@ -401,6 +401,18 @@ async fn soak_retention_deletes_only_segments_outside_the_restore_window() {
 }
 
 #[tokio::test]
+async fn soak_base_snapshot_waits_for_a_restore_without_failing() {
+    let fixture = continuous_backup_fixture().await;
+    fixture.pitr_put_and_wait("/a", "3").await;
+    fixture.insert_running_operation(1, "restore_in_place").await;
+
+    fixture.clock.advance(DAY + HOUR);
+    fixture.pitr_run_maintenance().await;
+    assert_eq!(fixture.rows().await.len(), 1);
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
 async fn soak_retention_keeps_the_log_that_can_undo_a_mass_deletion() {
     let fixture = continuous_backup_fixture().await;
     fixture.put_many("/app/", 200, quorate_etcd::PutLease::None).await;

@@ -8,6 +8,7 @@ use crate::backups::snapshots::{locked, running_version};
 use crate::error::{CoreError, chain};
 use quorate_domain::backups::continuous::{BaseSnapshot, RecorderState};
 use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::{ClusterId, Problem, VaultId};
 use quorate_etcd::MemberClient;
@@ -82,7 +83,11 @@ impl Backups {
         let Some(row) = self.store.continuous_backup(cluster).await? else { return Ok(false) };
 
         // One failing step must not prevent the others: retention can free the space that a snapshot needs.
-        let base = describe_failure("take a base snapshot", self.take_base_snapshot_if_due(&row).await);
+        let mut base = describe_failure("take a base snapshot", self.take_base_snapshot_if_due(&row).await);
+        if base.is_some() && self.is_restoring(cluster).await? {
+            // The next pass after the restore takes the snapshot.
+            base = None;
+        }
         let verification = describe_failure("verify the log", self.verify_log(cluster).await);
         let retention = describe_failure("delete expired backup files", self.apply_log_retention(&row).await);
 
@@ -97,6 +102,12 @@ impl Backups {
             tracing::warn!(%cluster, problem, "cannot apply the retention of a continuous backup");
         }
         Ok(true)
+    }
+
+    async fn is_restoring(&self, cluster: &ClusterId) -> Result<bool, CoreError> {
+        let operations = self.store.unfinished_operation_summaries().await?;
+        let view = self.clusters.latest_view(cluster)?;
+        Ok(AtWork::new(cluster, &view.notes, &operations, self.now()).is_restoring)
     }
 
     /// Makes the next upkeep pass take a base snapshot, if the cluster is recorded.
