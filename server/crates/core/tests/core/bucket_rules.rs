@@ -2,7 +2,7 @@
 
 use crate::snapshots_in_s3::{create_s3_vault, objects_dir};
 use crate::support::snapshots::{files, hourly, wait_for_verified_manifest};
-use crate::support::{DAY, Fixture, HOUR};
+use crate::support::{DAY, Fixture};
 use quorate_backup_storage::names;
 use quorate_domain::VaultId;
 use quorate_domain::backups::console_backup::{ConsoleBackup, NewConsoleSchedule};
@@ -107,7 +107,7 @@ async fn soak_credentials_that_may_not_delete_leave_retention_to_the_bucket() {
     fixture.create_schedule(hourly(vault.id.clone(), 1)).await.unwrap();
     schedule_console_backups(&fixture, &vault).await;
     for count in 1..=3 {
-        fixture.clock.advance(HOUR);
+        fixture.clock.advance(DAY);
         let are_verified = |rows: &[Snapshot]| rows.iter().filter(|row| row.content.is_some()).count() == count;
         fixture.wait_for_snapshot_rows("all snapshots are verified", are_verified).await;
         let backup = fixture.console.backups.back_up_console(&fixture.permit().await, None).await.unwrap();
@@ -127,6 +127,25 @@ async fn soak_credentials_that_may_not_delete_leave_retention_to_the_bucket() {
 
     fixture.console.backups.protect_snapshot(&fixture.permit().await, &rows[1].id, false).await.unwrap();
     fixture.delete_snapshot(&rows[1].id, false).await.unwrap();
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn snapshot_that_vanishes_within_a_day_is_a_loss_until_its_file_returns() {
+    let (fixture, server, vault) = start(Deletes::Denied).await;
+    let row = verified_snapshot(&fixture, &server, &vault).await;
+    let path = objects_dir(&server).join(&row.name);
+    let content = fs::read(&path).unwrap();
+
+    expire(&server, &row.name);
+    fixture.scan_storage(&vault.id).await;
+    assert_eq!(fixture.row(&row.id).await.state, SnapshotState::Failed);
+
+    for (bytes, state) in [(&content[1..], SnapshotState::Failed), (&content[..], SnapshotState::Good)] {
+        fs::write(&path, bytes).unwrap();
+        fixture.scan_storage(&vault.id).await;
+        assert_eq!(fixture.row(&row.id).await.state, state);
+    }
     fixture.console.stop().await;
 }
 

@@ -126,6 +126,14 @@ impl Tx {
         self.execute(query.bind(problem).bind(id.as_str()), WRITE_ACTION).await.map(drop)
     }
 
+    /// Reverses [`Self::record_missing_file`].
+    pub async fn record_returned_file(&mut self, id: &SnapshotId) -> Result<()> {
+        let query = sqlx::query(
+            "UPDATE snapshots SET state = 'good', problem = '' WHERE id = ? AND state = 'failed' AND NOT deleting",
+        );
+        self.execute(query.bind(id.as_str()), WRITE_ACTION).await.map(drop)
+    }
+
     /// Sets the cluster of a snapshot. If it had none, the other snapshots of its former cluster follow it. Returns the
     /// number of snapshots.
     pub async fn set_snapshot_owner(&mut self, snapshot: &Snapshot, cluster: Option<&ClusterId>) -> Result<u64> {

@@ -25,6 +25,8 @@ const TICK: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 const SCAN_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+/// A bucket's lifecycle rules count in whole days.
+const MIN_LIFECYCLE_MILLIS: u64 = 24 * 3_600_000;
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 const MAX_REPORTED_PROBLEMS: usize = 20;
 /// Other writers wait for a transaction, so a large scan uses several.
@@ -156,10 +158,27 @@ impl Backups {
         self.check_log_files(storage, &known, &listing).await?;
         times.scanned = Some(Instant::now());
 
-        if scan.added + scan.missing > 0 {
+        let has_returned = self.record_returned_files(&known, &listing.files).await?;
+        if scan.added + scan.missing > 0 || has_returned {
             self.publish_newest(&filter).await?;
         }
         Ok(scan)
+    }
+
+    /// Makes snapshots good again whose missing file is back. Every restore still verifies the checksum.
+    async fn record_returned_files(&self, known: &[Snapshot], files: &HashMap<String, u64>) -> Result<bool, CoreError> {
+        let is_back = |row: &&Snapshot| {
+            row.problem == missing_file_problem(row)
+                && files.get(&row.name).is_some_and(|bytes| check_size(row, *bytes).is_ok())
+        };
+        let returned: Vec<&Snapshot> = known.iter().filter(is_back).collect();
+
+        for row in &returned {
+            let mut tx = self.store.begin().await?;
+            tx.record_returned_file(&row.id).await?;
+            tx.commit().await?;
+        }
+        Ok(!returned.is_empty())
     }
 
     async fn add_discovered(&self, vault: &VaultId, mut found: Vec<Snapshot>) -> Result<u32, CoreError> {
@@ -184,9 +203,8 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         for row in missing {
             // Retention is up to the snapshot's own console, or to the bucket.
-            let is_expected = row.discovered || scan.deletion_denied;
-            let problem = VaultError::NotFound { name: row.name.clone() }.to_string();
-            tx.record_missing_file(&row.id, is_expected, &problem).await?;
+            let is_expected = row.discovered || (scan.deletion_denied && scan.at.since(row.at) >= MIN_LIFECYCLE_MILLIS);
+            tx.record_missing_file(&row.id, is_expected, &missing_file_problem(row)).await?;
         }
         if scan.added + scan.missing > 0 {
             let detail = format!("snapshots: {} found, {} missing", scan.added, scan.missing);
@@ -210,6 +228,10 @@ impl Backups {
         }
         Ok(())
     }
+}
+
+fn missing_file_problem(row: &Snapshot) -> String {
+    VaultError::NotFound { name: row.name.clone() }.to_string()
 }
 
 /// Returns the snapshots that the catalog lacks, and why other manifests were skipped.
