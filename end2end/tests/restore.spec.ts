@@ -22,7 +22,7 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await page.getByRole("link", { name: "Restore…" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "Restore in place" })).toBeVisible();
   await expect(page.getByRole("radio", { name: snapshot.name })).toBeChecked();
-  await expect(page.getByText(/^Everything written after .* is lost: at most \d+ revisions?\.$/)).toBeVisible();
+  await expect(page.getByText(/^Everything written after .* is lost\.$/)).toBeVisible();
   await expect(page.getByText("This restore causes an outage")).toBeVisible();
   await shotsWideAndNarrow(page, "restore-in-place");
 

@@ -191,18 +191,11 @@ fn snapshot_summary(snapshot: &Snapshot) -> String {
 /// reachable and the snapshot was taken from that cluster.
 pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> String {
     let loss_period = snapshot.describe_data_loss_period();
-    match (snapshot.revision, live) {
-        (Some(snapshot_revision), Some(live)) if live > snapshot_revision.0 => {
-            format!(
-                "Everything written {loss_period} is lost: at most {}.",
-                format::plural_grouped(live - snapshot_revision.0, "revision")
-            )
-        }
-        (Some(snapshot_revision), Some(live)) if live == snapshot_revision.0 => {
-            "Nothing was written after this snapshot. No revisions are lost.".to_owned()
-        }
-        _ => format!("Everything written {loss_period} is lost. The number of lost revisions is unknown."),
+    if live.is_some() && live == snapshot.revision.map(|revision| revision.0) {
+        return "Nothing was written after this snapshot. No revisions are lost.".to_owned();
     }
+    // The difference of the revisions includes earlier bumps, which only the plan can subtract.
+    format!("Everything written {loss_period} is lost.")
 }
 
 /// The empty state that replaces the form if there is no snapshot to restore.
@@ -257,16 +250,12 @@ mod tests {
     }
 
     #[test]
-    fn data_loss_message_counts_revisions_since_the_snapshot_or_says_the_count_is_unknown() {
+    fn data_loss_message_does_not_count_bumped_revisions() {
         let snapshot = Snapshot { revision: Some(JsonU64(1000)), ..sample::snapshot() };
-        assert!(data_loss_message(&snapshot, Some(1500)).ends_with("is lost: at most 500 revisions."));
-        assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: at most 1 revision."));
         assert!(data_loss_message(&snapshot, Some(1000)).starts_with("Nothing"));
-        assert!(data_loss_message(&snapshot, None).ends_with("lost revisions is unknown."));
-        assert!(
-            data_loss_message(&snapshot, Some(900)).contains("is unknown"),
-            "the live revision is older than the snapshot"
-        );
+        for live in [Some(2_001_125), Some(900), None] {
+            assert!(data_loss_message(&snapshot, live).ends_with(" is lost."));
+        }
     }
 
     #[test]
