@@ -28,6 +28,7 @@ mod two_person_rule;
 
 pub(crate) use activity::ActivityTab;
 pub(crate) use backups::Backups;
+pub(crate) use banner::CurrentOperation;
 pub(crate) use config::Config;
 pub(crate) use connection::dialog as connection_dialog;
 pub(crate) use logs::Logs;

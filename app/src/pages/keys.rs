@@ -28,10 +28,11 @@ pub(crate) use leases::Leases;
 pub(crate) use snapshot_keys::SnapshotKeys;
 pub(crate) use toolbar::saved_files::file_size_text;
 
+use crate::components::display::{Tone, text_note};
 use crate::components::load;
-use crate::data::PageData;
+use crate::data::{PageData, memo};
 use crate::error::AppError;
-use crate::pages::cluster::cluster_tab;
+use crate::pages::cluster::{CurrentOperation, cluster_tab};
 use crate::pages::{not_found_error, path_id};
 use crate::rpc;
 use browser::KeyBrowser;
@@ -39,8 +40,11 @@ use browser_view::browser_view;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 use location::BrowserLocation;
+use permissions::KeyPermissions;
 use quorate_domain::ClusterId;
 use quorate_domain::keys::Key;
+
+const CLOSED_NOTE: &str = "Read-only. These are the keys that clients get when you open the cluster.";
 
 #[component]
 pub(crate) fn Keys() -> AnyView {
@@ -57,7 +61,19 @@ pub(crate) fn Keys() -> AnyView {
     });
     load(data, move |(page, first_page)| {
         cluster_tab(page, |id, _| {
-            browser_view(KeyBrowser::new(id, location.clone(), first_page.map_err(|AppError(problem)| problem)))
+            let operation = expect_context::<CurrentOperation>().0;
+            let waits = memo(move || {
+                operation.with(|pending| pending.as_ref().is_some_and(|pending| pending.summary.waits_to_open()))
+            });
+            let is_closed = waits.get_untracked();
+            // Other data is behind the page when the wait begins or ends.
+            Effect::new(move |_| (waits.get() != is_closed).then(|| data.refetch()));
+
+            let permissions =
+                if is_closed { KeyPermissions::for_closed_cluster(&id) } else { KeyPermissions::for_cluster(&id) };
+            let first_page = first_page.map_err(|AppError(problem)| problem);
+            let note = is_closed.then(|| text_note(Tone::Info, CLOSED_NOTE));
+            view! { {note}{browser_view(KeyBrowser::new(id, permissions, location.clone(), first_page))} }.into_any()
         })
     })
 }

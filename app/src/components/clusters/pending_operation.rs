@@ -96,13 +96,16 @@ pub(crate) fn row(pending: &PendingOperation, severity: Memo<Option<Severity>>, 
         _ => summary.reason.as_str(),
     };
     let text = format!("“{}”, started by {}. {explanation}", summary.title, summary.actor);
-    let link = link_button(ButtonVariant::Bare, routes::operation(&summary.id), "View operation");
+    let mut buttons = vec![continue_button(pending, variant)];
+    let closed = summary.cluster.as_ref().filter(|_| summary.waits_to_open());
+    buttons.extend(closed.map(|id| link_button(ButtonVariant::Bare, routes::cluster_keys(id), "Check keys")));
+    buttons.push(link_button(ButtonVariant::Bare, routes::operation(&summary.id), "View operation"));
 
     let cluster = summary.cluster.as_ref().and_then(|id| untrack(|| LiveStore::get().cluster(id)));
     let title = memo(move || heading(&summary, cluster.as_ref().map(|view| view.get()).as_ref(), clock.now()));
     // A screen reader would announce every tick of the duration.
     let title = view! { <span aria-live="off">{move || title.get()}</span> }.boxed();
-    banner_row(tone, title, text.into_any(), vec![continue_button(pending, variant), link])
+    banner_row(tone, title, text.into_any(), buttons)
 }
 
 /// Replaces the row of a quorum recovery that must not continue.

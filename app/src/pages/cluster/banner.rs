@@ -16,7 +16,7 @@ use quorate_domain::monitoring::findings::has_old_quorum_returned;
 
 /// The unfinished operation of the page's cluster, as page context.
 #[derive(Clone, Copy)]
-pub(super) struct CurrentOperation(pub(super) Memo<Option<PendingOperation>>);
+pub(crate) struct CurrentOperation(pub(crate) Memo<Option<PendingOperation>>);
 
 impl CurrentOperation {
     pub(super) fn provide(view: ClusterSignal, initial: Option<PendingOperation>) {

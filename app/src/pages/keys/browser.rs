@@ -86,8 +86,12 @@ pub(crate) struct KeyBrowser {
 
 impl KeyBrowser {
     /// Creates a browser for a live cluster, starting with the server-rendered page.
-    pub(crate) fn new(cluster: ClusterId, location: BrowserLocation, first_page: Result<KeyPage, Problem>) -> Self {
-        let permissions = KeyPermissions::for_cluster(&cluster);
+    pub(crate) fn new(
+        cluster: ClusterId,
+        permissions: KeyPermissions,
+        location: BrowserLocation,
+        first_page: Result<KeyPage, Problem>,
+    ) -> Self {
         Self::build((cluster, None), permissions, location, first_page)
     }
 

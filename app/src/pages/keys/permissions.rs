@@ -21,6 +21,7 @@ pub(crate) struct KeyPermissions {
     pub(crate) can_manage: bool,
     /// Whether the user may start operations, such as bulk key changes.
     pub(crate) can_run_operations: bool,
+    is_closed: bool,
     rights: StoredValue<ScopedRights>,
 }
 
@@ -34,6 +35,11 @@ impl KeyPermissions {
         Self::new(ScopedRights(Some((rights, cluster.clone()))))
     }
 
+    /// The permissions in a cluster that waits to be opened to clients.
+    pub(crate) fn for_closed_cluster(cluster: &ClusterId) -> Self {
+        Self { can_write: false, can_run_operations: false, is_closed: true, ..Self::for_cluster(cluster) }
+    }
+
     /// The permissions in an opened snapshot.
     pub(crate) fn for_snapshot() -> Self {
         Self::new(ScopedRights(None))
@@ -45,13 +51,15 @@ impl KeyPermissions {
             can_write: scoped.allows_anywhere(Action::WriteKeys),
             can_manage: scoped.allows_anywhere(Action::ManageKeys),
             can_run_operations: scoped.allows_anywhere(Action::RunGuarded),
+            is_closed: false,
             rights: StoredValue::new(scoped),
         }
     }
 
     /// Whether `action` is allowed on `key` and on every key with that prefix.
     pub(crate) fn may(self, action: Action, key: &Key) -> bool {
-        self.rights.with_value(|scoped| scoped.may(action, key))
+        let is_refused = self.is_closed && matches!(action, Action::WriteKeys | Action::DeleteKeys);
+        !is_refused && self.rights.with_value(|scoped| scoped.may(action, key))
     }
 
     /// Like `may`, for form input. The error is reported at `field` and names the permitted prefixes.
@@ -67,6 +75,9 @@ impl KeyPermissions {
 
     /// Explains where `action` is allowed, for a user who has been denied.
     pub(crate) fn denial_message(self, action: Action) -> String {
+        if self.is_closed && action != Action::ReadValues {
+            return "The keys are read-only until the cluster is opened to clients.".into();
+        }
         self.rights.with_value(|scoped| scoped.denial_message(action))
     }
 }

@@ -162,9 +162,11 @@ fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
     let view = move || {
         let (state, reason, cluster, recheck_result) = result.get();
         match state {
-            OperationState::Waiting => Some(view! {
-                <Note tone=Tone::Risk title=waiting_title role="alert"><p>{reason}</p></Note>
-            }.boxed()),
+            OperationState::Waiting => {
+                let closed = cluster.filter(|_| run.with_untracked(|r| r.detail.summary.waits_to_open()));
+                let link = closed.map(|id| link_button(ButtonVariant::Plain, routes::cluster_keys(&id), "Check keys"));
+                Some(view! { <Note tone=Tone::Risk title=waiting_title role="alert"><p>{reason}</p>{link}</Note> }.boxed())
+            }
             OperationState::Stuck => Some(view! {
                 <Note tone=Tone::Bad title={if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }} role="alert">
                     <p>"The operation is paused until you choose an action. The step's output is below."</p>

@@ -4,6 +4,7 @@
 mod browse;
 mod bulk_access;
 pub(crate) mod client;
+mod closed;
 mod compare;
 mod edit;
 mod etcd_users;
@@ -44,7 +45,7 @@ use quorate_domain::ClusterId;
 use quorate_keys::{IndexMaintainer, IndexMemoryBudget};
 use rules::EtcdGrantCache;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -59,7 +60,7 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 area! {
     /// The keys of clusters and of opened snapshots.
     Keys { audit: Audit, auth: Auth, clusters: Clusters, backups: Backups, opened: Arc<OpenedSnapshotRegistry>, budget: Arc<IndexMemoryBudget> }
-    state { caches: KeyCaches }
+    state { caches: KeyCaches, planner: OnceLock<quorate_operations::Planner> }
 }
 
 #[derive(Default)]

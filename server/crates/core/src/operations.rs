@@ -89,6 +89,7 @@ impl Operations {
     pub(crate) fn start_engine(&self) -> Result<(), CoreError> {
         let inventory = Arc::new(inventory::ConsoleInventory::new(self.clone()));
         let planner = Planner::new(inventory, self.hosts.pool()?.clone());
+        self.keys.set_planner(planner.clone())?;
         let events = Arc::new(progress::ProgressPublisher::new(self.clone()));
         init_component(
             &self.engine,

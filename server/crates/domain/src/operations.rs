@@ -328,6 +328,12 @@ pub struct OperationSummary {
 }
 
 impl OperationSummary {
+    /// Whether restored or recovered data waits to be opened to clients.
+    pub fn waits_to_open(&self) -> bool {
+        self.state == OperationState::Waiting
+            && OperationKind::parse(&self.kind).is_some_and(|kind| kind.properties().blocks_snapshots)
+    }
+
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterId> {
         self.cluster.iter().chain(&self.other_clusters)
     }

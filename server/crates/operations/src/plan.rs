@@ -7,7 +7,7 @@ mod role;
 
 pub use role::StepRole;
 
-use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, Run};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
@@ -190,6 +190,16 @@ impl Plan {
     pub(crate) fn insert_step(&mut self, index: usize, step: Step) {
         self.steps.insert(index, step);
         self.point_of_no_return.iter_mut().filter(|point| **point as usize >= index).for_each(|point| *point += 1);
+    }
+
+    /// How to reach the members after a restore or a quorum recovery has started them, while they are closed to clients.
+    pub fn closed_cluster(&self) -> Option<&ClusterTarget> {
+        let later_steps = &self.steps[self.steps_with(StepRole::Close).next()?..];
+        let mut actions = later_steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
+        actions.find_map(|action| match &action.effect {
+            Effect::Wait { condition: Condition::MembersAgree { cluster, .. }, .. } => Some(cluster),
+            _ => None,
+        })
     }
 
     /// The members whose revisions a quorum recovery must watch.

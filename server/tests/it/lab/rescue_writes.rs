@@ -102,3 +102,33 @@ async fn soak_recovery_that_cannot_replay_the_whole_wal_says_so_before_it_opens(
     app.finish_with_action(&operation, "proceed").await;
     cluster.assert_quorum_recovered().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_keys_of_a_closed_cluster_are_read_only_and_gone_after_a_rollback() {
+    let mut cluster = LabCluster::with_hosts(1, 1).await;
+    cluster.exec(0, "etcdctl put restored 1").await;
+    let params = json!({"cluster": cluster.id, "snapshot": cluster.take_verified_snapshot_id().await});
+    cluster.exec(0, "etcdctl del restored; etcdctl put current 1").await;
+    let wait_for_only = async |cluster: &LabCluster, shown: &str, hidden: &str| {
+        let path = format!("/clusters/{}/keys", cluster.id);
+        until(TIMEOUT, shown, async || {
+            let (status, page) = cluster.env.app.request(reqwest::Method::GET, &path, None).await;
+            let has = |key: &str| page.to_string().contains(&format!("\"{key}\""));
+            status.is_success() && has(shown) && !has(hidden)
+        })
+        .await;
+    };
+    wait_for_only(&cluster, "current", "restored").await;
+
+    let operation = cluster.env.app.run_until("waiting", "restore_in_place", params).await;
+    wait_for_only(&cluster, "restored", "current").await;
+    cluster.env.app.restart().await;
+    wait_for_only(&cluster, "restored", "current").await;
+
+    let (status, problem) =
+        cluster.env.app.try_post(&format!("/clusters/{}/leases", cluster.id), json!({"ttl": 60})).await;
+    assert!(status == 409 && text(&problem["title"]).contains("read-only"), "{problem}");
+
+    cluster.env.app.roll_back(&operation).await;
+    wait_for_only(&cluster, "current", "restored").await;
+}

@@ -21,8 +21,8 @@ async fn restore(cluster: &LabCluster, snapshot: &str, warnings: &[&str]) {
     let (app, keys) = (&cluster.env.app, format!("/clusters/{}/keys?prefix=/", cluster.id));
     app.get(&keys).await;
     let operation = app.run_until("waiting", "restore_in_place", params).await;
-    let is_refused = async || !app.request(Method::GET, &keys, None).await.0.is_success();
-    until(super::TIMEOUT, "the previous keys are no longer listed", is_refused).await;
+    let is_listed = async || app.request(Method::GET, &keys, None).await.1.to_string().contains("/kept");
+    until(super::TIMEOUT, "the restored keys are listed", is_listed).await;
 
     app.finish_with_action(&operation, "proceed").await;
     cluster.wait_healthy(1).await;

@@ -9,7 +9,7 @@ use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::live::{EndpointResolver, MemberAddress};
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberRole, MemberView};
-use quorate_domain::{ClusterId, MemberId, Problem, ProblemKind};
+use quorate_domain::{ClusterId, MemberId, OperationId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -57,6 +57,8 @@ struct ClusterConnections {
     /// Each client, with the URL that it is connected to.
     connected: BTreeMap<MemberId, (String, KeyClient)>,
     selected: Option<MemberId>,
+    /// The client of the members that this operation keeps closed.
+    closed: Option<(OperationId, KeyClient)>,
 }
 
 impl KeyClientCache {
@@ -87,6 +89,15 @@ impl KeyClientCache {
 
     fn insert(&self, cluster: &ClusterId, member: MemberId, url: String, client: &KeyClient) {
         self.lock().entry(cluster.clone()).or_default().connected.insert(member, (url, client.clone()));
+    }
+
+    pub(super) fn closed_client(&self, cluster: &ClusterId, operation: &OperationId) -> Option<KeyClient> {
+        let (known, client) = self.lock().get(cluster)?.closed.clone()?;
+        (known == *operation && !client.is_unreachable()).then_some(client)
+    }
+
+    pub(super) fn set_closed_client(&self, cluster: &ClusterId, operation: OperationId, client: &KeyClient) {
+        self.lock().entry(cluster.clone()).or_default().closed = Some((operation, client.clone()));
     }
 
     fn select(&self, cluster: &ClusterId, member: MemberId) {
@@ -126,6 +137,9 @@ impl Keys {
     pub(crate) async fn key_client(&self, cluster: &ClusterId) -> Result<KeyClient, CoreError> {
         if let Some(client) = self.opened.client(cluster) {
             return client;
+        }
+        if let Some(client) = self.closed_key_client(cluster).await? {
+            return Ok(client);
         }
         let view = self.clusters.latest_view(cluster)?;
         let clients = &self.caches.clients;

@@ -149,7 +149,7 @@ impl Keys {
         change: &EtcdAuthChange,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
-        let client = self.key_client(&record.id).await?;
+        let client = self.writable_key_client(&record.id).await?;
         let etcd = client.member();
         let auth = etcd.auth_state().await.map_err(|error| etcd_auth_problem(&client, error))?;
         change.check(name, &auth)?;

@@ -62,7 +62,7 @@ impl Keys {
             )
             .into());
         }
-        let client = self.key_client(cluster).await?;
+        let client = self.writable_key_client(cluster).await?;
         let (object, detail) = (self.audit.format_cluster_object(cluster).await?, format!("{} s", grant.ttl));
         self.audit.record(AuditDraft::by(actor, "lease.grant", &object).detail(&detail)).await?;
         match client.member().grant_lease(grant.ttl, REQUEST_TIMEOUT).await {
@@ -87,7 +87,7 @@ impl Keys {
             self.audit.record_denial(actor, "lease.keep_alive", &object, &format!("{detail}: {reason}")).await;
             return Err(Problem::new(ProblemKind::Forbidden, reason).into());
         }
-        let client = self.key_client(cluster).await?;
+        let client = self.writable_key_client(cluster).await?;
         self.audit.record(AuditDraft::by(actor, "lease.keep_alive", &object).detail(&detail)).await?;
         match client.member().keep_lease_alive(id.0.cast_signed(), REQUEST_TIMEOUT).await {
             Ok(ttl) if ttl > 0 => {}
@@ -122,7 +122,7 @@ impl Keys {
             self.audit.record_denial(actor, "lease.revoke", &object, &format!("lease {id}: {reason}")).await;
             return Err(Problem::new(ProblemKind::Forbidden, reason).into());
         }
-        let client = self.key_client(cluster).await?;
+        let client = self.writable_key_client(cluster).await?;
         let (backup, detail) = self.back_up_attached_keys(actor, cluster, &lease, draft()).await?;
         // A client may have attached more keys while the values were being saved.
         if self.read_lease(cluster, id).await?.is_some_and(|current| attached_keys_changed(&lease, current)) {

@@ -36,6 +36,7 @@ impl Keys {
             _ => Key::default(),
         };
         let (cluster, key) = permitted_key(permit, &requested)?;
+        self.ensure_open(cluster).await?;
         let (view, record) = (self.clusters.latest_view(cluster)?, self.clusters.load_cluster_record(cluster).await?);
         let at = self.clock.now();
         // A secret salt lets the digest of a masked value show whether members agree, without revealing the value.

@@ -60,9 +60,9 @@ impl Operations {
         match self.operation_summary(id).await {
             Ok(summary) => {
                 self.update_cluster_view(&summary).await;
-                // The key index cannot follow a closed cluster, and would show the keys from before the restore.
+                // The key index would keep the keys from before the restore, or from before its rollback.
                 if let Some(cluster) = &summary.cluster
-                    && summary.state == OperationState::Waiting
+                    && summary.state != OperationState::Running
                     && OperationKind::parse(&summary.kind).is_some_and(|kind| kind.properties().blocks_snapshots)
                 {
                     self.keys.evict_cluster(cluster);

@@ -202,7 +202,7 @@ impl Keys {
     async fn send(&self, edit: &Edit) -> SendOutcome {
         let mut attempt = 1;
         loop {
-            let client = match self.key_client(&edit.cluster).await {
+            let client = match self.writable_key_client(&edit.cluster).await {
                 Ok(client) => client,
                 Err(error) => return SendOutcome::Rejected(error),
             };
