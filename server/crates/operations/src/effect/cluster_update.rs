@@ -39,6 +39,9 @@ pub struct RestoredData {
     pub snapshot: Option<SnapshotId>,
     /// The token of the restore that was reverted.
     pub reverted: Option<String>,
+    /// Whether the operation is a quorum recovery.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_recovery: bool,
 }
 
 impl ClusterUpdate {

@@ -309,8 +309,12 @@ fn steps(
     }
     steps.push(membership::verify_step(&target, &[], &[], &params.token));
     let previous_token = reverts.first().and_then(|revert| revert.config.get(TOKEN_SETTING)).unwrap_or_default();
-    let data =
-        RestoredData { token: params.token.clone(), snapshot: None, reverted: Some(params.restore_token.clone()) };
+    let data = RestoredData {
+        is_recovery: false,
+        token: params.token.clone(),
+        snapshot: None,
+        reverted: Some(params.restore_token.clone()),
+    };
     let actions = ReversibleActions {
         actions: vec![ClusterUpdate::restored(previous_token, data)],
         undo: vec![ClusterUpdate::token(&record.token)],

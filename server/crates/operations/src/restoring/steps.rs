@@ -64,7 +64,7 @@ impl RestorePlanBuilder<'_> {
         steps.extend(self.swap_data_steps());
         let first_open_step = steps.len();
         steps.extend(self.open_to_clients_steps());
-        steps.push(self.finish_step(Some(snapshot)));
+        steps.push(self.finish_step(Some(snapshot), false));
         steps.push(membership::verify_step(&self.target, &[], &[], self.token));
         (steps, u32::try_from(first_open_step).unwrap_or(u32::MAX))
     }
@@ -280,9 +280,9 @@ impl RestorePlanBuilder<'_> {
     }
 
     /// Records the new token and removes temporary files.
-    pub fn finish_step(&self, snapshot: Option<&SnapshotRef>) -> Step {
+    pub fn finish_step(&self, snapshot: Option<&SnapshotRef>, is_recovery: bool) -> Step {
         let source = snapshot.map(|snapshot| snapshot.id.clone());
-        let data = RestoredData { token: self.token.to_owned(), snapshot: source, reverted: None };
+        let data = RestoredData { token: self.token.to_owned(), snapshot: source, reverted: None, is_recovery };
         let mut actions = vec![ClusterUpdate::restored(self.token, data)];
         let released = snapshot.map(|snapshot| SnapshotWork::Release(snapshot.clone()));
         actions.extend(released.map(|work| Effect::Snapshot(work).into()));

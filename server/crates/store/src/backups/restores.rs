@@ -48,6 +48,12 @@ impl Store {
         rows.iter().map(|row| Ok((row.parsed("id")?, row.parsed("version")?))).collect()
     }
 
+    pub async fn recovered_at(&self) -> Result<HashMap<ClusterId, Timestamp>> {
+        let query = sqlx::query("SELECT id, recovered_at AS at FROM clusters WHERE at IS NOT NULL");
+        let rows = self.reader().all(query, READ_ACTION).await?;
+        rows.iter().map(|row| Ok((row.parsed("id")?, row.timestamp("at")?))).collect()
+    }
+
     pub async fn backups_superseded_at(&self) -> Result<HashMap<ClusterId, Timestamp>> {
         let query = sqlx::query("SELECT id, backups_superseded_at AS at FROM clusters WHERE at IS NOT NULL");
         let rows = self.reader().all(query, READ_ACTION).await?;
@@ -60,6 +66,11 @@ impl Tx {
     pub async fn set_snapshot_auth(&mut self, id: &SnapshotId, auth: &SnapshotAuth) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET auth = ? WHERE id = ?").bind(cells::json("auth", auth)?);
         self.execute(query.bind(id.as_str()), WRITE_ACTION).await.map(drop)
+    }
+
+    pub async fn set_recovered(&mut self, cluster: &ClusterId, at: Timestamp) -> Result<()> {
+        let query = sqlx::query("UPDATE clusters SET recovered_at = ? WHERE id = ?").bind(at.0);
+        self.execute(query.bind(cluster.as_str()), WRITE_ACTION).await.map(drop)
     }
 
     pub async fn set_auth_state(&mut self, cluster: &ClusterId, state: AuthState) -> Result<()> {

@@ -20,6 +20,7 @@ impl Backups {
     pub(crate) async fn all_backup_facts(&self) -> Result<Vec<(ClusterId, BackupFacts)>, CoreError> {
         let rows = self.store.backup_status_rows().await?;
         let superseded_at = self.store.backups_superseded_at().await?;
+        let recovered_at = self.store.recovered_at().await?;
         let [mut good, mut newest, external] =
             [rows.newest_good_snapshots, rows.newest_snapshots, self.external_backups(None).await?]
                 .map(snapshots_by_cluster);
@@ -38,6 +39,7 @@ impl Backups {
             successful_drill: good_drills.remove(id),
             drill: drills.remove(id),
             superseded_at: superseded_at.get(id).copied(),
+            recovered_at: recovered_at.get(id).copied(),
         };
         Ok(self.live()?.views().iter().map(|view| (view.id.clone(), facts_of(&view.id))).collect())
     }
@@ -52,6 +54,7 @@ impl Backups {
             successful_drill: store.newest_drill(cluster, true).await?,
             drill: store.newest_drill(cluster, false).await?,
             superseded_at: store.backups_superseded_at().await?.remove(cluster),
+            recovered_at: store.recovered_at().await?.remove(cluster),
         })
     }
 

@@ -54,6 +54,9 @@ impl Backups {
             }
         }
         tx.set_backups_superseded(&record.id, self.now()).await?;
+        if data.is_recovery {
+            tx.set_recovered(&record.id, self.now()).await?;
+        }
         tx.commit().await?;
 
         let after = self.store.snapshots(&filter, u32::MAX).await?;

@@ -49,6 +49,8 @@ pub struct BackupFacts {
     pub drill: Option<Drill>,
     /// When a restore or a downgrade last made snapshots obsolete.
     pub superseded_at: Option<Timestamp>,
+    /// When a quorum recovery last replaced the data.
+    pub recovered_at: Option<Timestamp>,
 }
 
 /// Returns the first run of a schedule after a time.
@@ -61,8 +63,15 @@ impl BackupFacts {
         run_after(&schedule.settings, covered).filter(|_| schedule.settings.enabled)
     }
 
-    /// Whether a restore or a downgrade has left the cluster without a current backup, and no attempt has followed.
+    /// Whether a restore, a recovery or a downgrade has left the cluster without a current backup, and no attempt has
+    /// followed.
     pub fn needs_replacement(&self, run_after: RunAfter, now: Timestamp) -> bool {
+        // A recovered cluster may have only one copy of its data. Somebody can delete the snapshot later.
+        let is_recent = |recovered: &Timestamp| now.since(*recovered) < SNAPSHOT_GRACE_MILLIS;
+        if self.recovered_at.filter(is_recent) > self.latest_attempt.as_ref().map(|latest| latest.at) {
+            return true;
+        }
+
         let Some(latest) = &self.latest_attempt else { return false };
         let is_due = |schedule: &Schedule| self.due(schedule, run_after).is_some_and(|due| due <= now);
         latest.too_new_for.is_some() || latest.discarded && (self.good.is_none() || self.schedules.iter().any(is_due))
@@ -212,6 +221,16 @@ mod tests {
 
         facts.latest_attempt = Some(snapshot(20 * HOUR, SnapshotState::Failed));
         assert!(!facts.needs_replacement(run_after, Timestamp(20 * HOUR)));
+    }
+
+    #[test]
+    fn recovery_needs_one_snapshot_even_without_a_schedule() {
+        let needs = |latest_attempt, now| {
+            let facts = BackupFacts { latest_attempt, recovered_at: Some(Timestamp(HOUR)), ..Default::default() };
+            facts.needs_replacement(run_after, Timestamp(now))
+        };
+        assert!(needs(None, HOUR) && needs(Some(snapshot(0, SnapshotState::Good)), HOUR));
+        assert!(!needs(Some(snapshot(HOUR, SnapshotState::Failed)), HOUR) && !needs(None, 2 * HOUR));
     }
 
     fn drill(problem: &str, content: Option<ContentSummary>) -> Drill {

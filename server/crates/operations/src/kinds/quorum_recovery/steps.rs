@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 
 pub(super) enum DataSource<'a> {
     /// A temporary etcd opens a copy of this host's database and WAL.
-    DatabaseAndWal { host: HostId, temp_etcd: RecoveryEtcd<'a> },
+    DatabaseAndWal { host: HostId, temp_etcd: Box<RecoveryEtcd<'a>> },
     /// This host's database file, without its WAL.
     Database { host: HostId },
     /// A snapshot from backup storage. `has_checksum` says whether it ends with etcd's checksum.
@@ -293,7 +293,7 @@ impl RecoveryPlanBuilder<'_> {
             DataSource::Vault { snapshot, .. } => Some(snapshot),
             _ => None,
         };
-        let mut step = self.restore.finish_step(snapshot);
+        let mut step = self.restore.finish_step(snapshot, true);
         if let DataSource::DatabaseAndWal { host, temp_etcd } = &self.source {
             let location = self.member_restore(host).map(|restore| LaneLocation::for_host(&restore.member_host.host));
             let lane =
