@@ -74,9 +74,8 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     await page.getByRole("link", { name: "View cluster" }).click();
     await live(page);
     await expect(page.locator(".banner").getByText(/^Host not fenced: /)).toHaveCount(lost.length);
-    await page.getByText(/^\d+ more warnings?$/).click();
     for (const host of lost) await expect(page.getByText(`Host not fenced: ${host.name}`)).toBeVisible();
-    await expect(page.getByRole("link", { name: "Fence the host…" })).toHaveCount(lost.length);
+    await expect(page.getByRole("link", { name: "Fence the host…" })).toHaveCount(0);
     await page.getByText(/^\d+ planned events?$/).first().click();
     await expect(page.getByText("Quorum restored: 1 of 1 voters").first()).toBeVisible();
     await shotsWideAndNarrow(page, "not-fenced");

@@ -106,9 +106,7 @@ async fn soak_fence_stops_only_the_member_of_the_recovered_cluster() {
         cluster.env.lab.kill(cluster.host(host)).await;
     }
     cluster.recover_quorum_with_first_hosts(1).await;
-    cluster
-        .wait_for_finding(|finding| finding["code"] == "unfenced" && finding["fix_params"]["task"].is_string())
-        .await;
+    cluster.wait_for_finding(|finding| finding["code"] == "unfenced" && finding["fix"].is_null()).await;
 
     cluster.env.lab.start(cluster.host(1)).await;
     cluster.wait_until_host_is_idle(1).await;

@@ -37,7 +37,7 @@ pub enum BannerRow {
 /// A cluster without an operation or a warning has an empty banner.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Banner {
-    /// The operation and the most urgent finding. The first row has the recommended step.
+    /// The operation, the most urgent finding and all critical findings. The first row has the recommended step.
     pub rows: Vec<BannerRow>,
     /// The other warnings, which are collapsed.
     pub more: Vec<FindingStatus>,
@@ -61,13 +61,20 @@ impl Banner {
         more.append(&mut silenced);
 
         let mut rows = Vec::from_iter(operation.map(|_| BannerRow::Operation));
-        if let Some(code) = more.first().map(|status| status.finding.code) {
+        // A fence without a fix only waits for its host.
+        let is_waiting = |finding: &Finding| finding.code == FindingCode::Unfenced && finding.fix.is_none();
+        let actionable = more.iter().find(|status| !is_waiting(&status.finding) && !status.silenced);
+        if let Some(code) = actionable.or(more.first()).map(|status| status.finding.code) {
             // Of two failed members, recommend the one that can be repaired now.
             let fixable = more.iter().position(|status| status.finding.code == code && status.finding.fix.is_some());
-            let status = more.remove(fixable.unwrap_or(0));
+            let status = more
+                .remove(fixable.or_else(|| more.iter().position(|status| status.finding.code == code)).unwrap_or(0));
             let is_first = operation.is_none_or(|operation| has_fault && precedes(&status.finding, operation));
             rows.insert(usize::from(!is_first), BannerRow::Finding(Box::new(status)));
         }
+
+        let critical = more.extract_if(.., |status| status.finding.severity == Severity::Critical);
+        rows.extend(critical.map(|status| BannerRow::Finding(Box::new(status))));
         Self { rows, more, operation_severity }
     }
 }
@@ -133,6 +140,20 @@ mod tests {
             Banner { rows: vec![row(&broken)], more: vec![away.clone(), drift], operation_severity: None }
         );
         assert_eq!(Banner::new(&banner.more, None, true).rows, [row(&away)]);
+    }
+
+    #[test]
+    fn waiting_fences_stay_visible_but_the_missing_members_come_first() {
+        let mut findings = [
+            warning(C::Unfenced, "b", None),
+            warning(C::Unfenced, "c", None),
+            warning(C::ToleranceLost, "", Some(K::AddMember)),
+        ];
+        findings[..2].iter_mut().for_each(|status| status.finding.severity = Severity::Critical);
+
+        let banner = Banner::new(&findings, None, true);
+        assert_eq!((banner.rows, banner.more), ([2, 0, 1].map(|index| row(&findings[index])).into(), Vec::new()));
+        assert_eq!(Banner::new(&findings[..2], None, true).rows, [row(&findings[0]), row(&findings[1])]);
     }
 
     #[test]

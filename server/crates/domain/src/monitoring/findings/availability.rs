@@ -28,7 +28,7 @@ fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let silent_majority = view.silent_majority();
     let (code, problem, impact) = match view.health_reason() {
         HealthReason::NoQuorum if silent_majority.is_some() => {
-            (Code::NoQuorum, "The reachable members have no quorum", "Writes through them fail.")
+            (Code::NoQuorum, "The reachable members have no quorum", "The reachable members reject writes.")
         }
         HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum", "Writes and consistent reads fail."),
         HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members", ""),

@@ -249,7 +249,7 @@ fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[
         }
         // One sentence, so that no summary has the offer without its condition.
         finding.advise_first(
-            "Bring the failed members back if you can, and recover only if you have confirmed that the unreachable \
+            "Bring the failed members back if you can, which loses nothing, and recover only if you have confirmed that the unreachable \
              hosts are powered off and cannot be brought back.",
         );
         return finding.with_fix_needing_input(Kind::RescueCluster);

@@ -167,14 +167,16 @@ fn alarm_finding(view: &ClusterView, alarm: &str) -> Option<Finding> {
 }
 
 fn unfenced(host: &str, observed: &ClusterObservation<'_>) -> Finding {
-    let evidence = format!(
-        "A quorum recovery excluded {host}. Until the console can reach the host and disable etcd, the old member will \
-         serve stale data if it starts."
-    );
-    let finding = Finding::new(Code::Unfenced, Severity::Critical, evidence).with_subject(host);
+    let problem = format!("The old etcd on {host} would serve stale data if it started.");
+    let finding = Finding::new(Code::Unfenced, Severity::Critical, problem).with_subject(host);
     let is_fence = |task: &&HostTask| task.fences_member && task.cluster == observed.view.id && task.host_name == host;
     match observed.tasks.iter().find(is_fence) {
-        Some(task) => finding.with_fix(OperationParams::FinishRemoval(FinishRemovalParams { task: task.id.clone() })),
+        Some(task) if task.problem.is_empty() => {
+            finding.with_advice("The console disables it as soon as the host is reachable.")
+        }
+        Some(task) => finding
+            .with_advice(&task.problem)
+            .with_fix(OperationParams::FinishRemoval(FinishRemovalParams { task: task.id.clone() })),
         None => finding.with_fix_needing_input(OperationKind::FinishRemoval),
     }
 }

@@ -79,7 +79,7 @@ findings! {
          "Critical", "[Copy the keys back](disaster-recovery.md#split-brain)"];
     Unfenced = "unfenced", "Host not fenced", "disaster-recovery#fenced-hosts",
         POLLS.always_alerts().delays(3, 3),
-        ["A host that quorum recovery excluded may still run etcd", "Critical", "`finish_removal`"];
+        ["A host that quorum recovery excluded may still run etcd", "Critical", "Automatic; `finish_removal` if that cannot start"];
     SplitCluster = "split_cluster", "Member serves another cluster", "troubleshooting#etcd-runs-but-the-member-does-not-join",
         POLLS.planned().hazard().part_of(C::MemberDown).failure().delays(3, 10),
         ["The endpoint of a member or a former member serves another cluster",

@@ -31,6 +31,7 @@ struct SimulatedCluster {
     settings: FindingSettings,
     silenced: bool,
     incidents: Incidents,
+    fence_problem: String,
     now: Timestamp,
 }
 
@@ -47,6 +48,7 @@ impl SimulatedCluster {
             settings: FindingSettings::default(),
             silenced: false,
             incidents: Incidents::default(),
+            fence_problem: String::new(),
             now: Timestamp(0),
         };
         cluster.set_responding(3);
@@ -108,7 +110,12 @@ impl SimulatedCluster {
             inspection: self.inspection.as_ref(),
             diagnosis: Some(&self.diagnosis),
             at_work: fixtures::at_work(&self.view, self.operation.as_ref()),
-            tasks: &[HostTask { cluster: self.view.id.clone(), fences_member: true, ..fixtures::host_task() }],
+            tasks: &[HostTask {
+                cluster: self.view.id.clone(),
+                fences_member: true,
+                problem: self.fence_problem.clone(),
+                ..fixtures::host_task()
+            }],
             thresholds: &self.settings.thresholds,
             now: self.now,
         })
@@ -455,11 +462,22 @@ fn findings_that_suggest_fencing_or_a_patch_upgrade_include_valid_operation_para
         let kind = crate::operations::OperationKind::parse(finding.fix.as_deref().expect("a fix")).expect("a kind");
         finding.fix_params.inspect(|params| assert!(kind.params(params).is_ok(), "{params}"))
     };
-    let fence = params(|cluster| cluster.view.unfenced = vec!["lab3".into()]).expect("parameters");
+    let fence =
+        params(|cluster| (cluster.view.unfenced, cluster.fence_problem) = (vec!["lab3".into()], "No sudo.".into()))
+            .expect("parameters");
     assert_eq!(fence["task"], fixtures::host_task().id.as_str());
     let upgrade = params(|cluster| cluster.status().version = "3.5.2".into()).expect("parameters");
     let version: crate::etcd::version::Version = upgrade["version"].as_str().expect("text").parse().expect("a version");
     assert_eq!(version.latest_patch(), Some(version));
+}
+
+#[test]
+fn fence_that_only_waits_for_its_host_offers_no_plan() {
+    let mut cluster = SimulatedCluster::new();
+    cluster.view.unfenced = vec!["lab3".into()];
+
+    let finding = cluster.only_finding();
+    assert!(finding.fix.is_none() && finding.advice.contains("as soon as the host is reachable"), "{finding:?}");
 }
 
 #[test]
