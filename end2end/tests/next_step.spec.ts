@@ -229,7 +229,9 @@ test("a majority that returns during a recovery leads to the rollback @phone @so
   await expect(banner(page)).toContainText("Quorum has returned");
   await shots(page, "banner-old-quorum");
   await press(page, "View operation");
-  await page.getByRole("button", { name: "Roll back" }).click();
+  await expect(page.getByText("Quorum has returned")).toBeVisible();
+  await expect(page.getByRole("button", { name: "Open to clients" })).toHaveCount(0);
+  await press(page, "Roll back");
   await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
   await reaches("unwound");
   await server.api.healthy(cluster.name);

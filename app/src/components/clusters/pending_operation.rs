@@ -16,6 +16,9 @@ use quorate_domain::monitoring::findings::Severity;
 use quorate_domain::operations::{OperationAction, OperationKind, OperationState, OperationSummary};
 use quorate_domain::{OperationId, Timestamp};
 
+pub(crate) const OLD_QUORUM_ADVICE: &str =
+    "The excluded members accept writes again. Roll back the recovery to keep all data.";
+
 /// Follows the operation `id`, and loads it again whenever it pauses or continues.
 pub(crate) fn follow(
     initial: Option<PendingOperation>,
@@ -110,9 +113,8 @@ pub(crate) fn row(pending: &PendingOperation, severity: Memo<Option<Severity>>, 
 
 /// Replaces the row of a quorum recovery that must not continue.
 pub(crate) fn old_quorum_row(id: &OperationId, variant: ButtonVariant) -> AnyView {
-    let text = "The excluded members accept writes again. Roll back the recovery to keep all data.";
     let link = link_button(variant, routes::operation(id), "View operation");
-    banner_row(memo(|| Tone::Bad), "Quorum has returned".into_any(), text.into_any(), vec![link])
+    banner_row(memo(|| Tone::Bad), "Quorum has returned".into_any(), OLD_QUORUM_ADVICE.into_any(), vec![link])
 }
 
 /// Retries a paused operation, or continues a waiting operation after a confirmation.

@@ -4,6 +4,7 @@
 //! the user's options.
 
 use crate::clock::Clock;
+use crate::components::clusters::pending_operation::OLD_QUORUM_ADVICE;
 use crate::components::display::{Note, ProblemBox, Tone, badge, copy_text, time};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
@@ -18,6 +19,7 @@ use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use quorate_domain::monitoring::findings::has_old_quorum_returned;
 use quorate_domain::operations::plan::PlanView;
 use quorate_domain::operations::{LogKind, OperationAction, OperationDetail, OperationKind, OperationState, Outage};
 use quorate_domain::{Action, ClusterId, OperationId, Role};
@@ -44,6 +46,12 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         subscriber.apply(&message);
     });
     let title = move || run.with(|r| r.detail.summary.title.clone());
+    let has_old_quorum = memo(move || {
+        run.with(|r| {
+            let view = r.detail.summary.cluster.as_ref().and_then(|id| live.cluster(id));
+            view.is_some_and(|view| view.with(|view| has_old_quorum_returned(&r.detail.summary, view)))
+        })
+    });
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
         {browser_tab_title(title)}
@@ -53,8 +61,8 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         </header>
         {run.with_untracked(print_only_header)}
         {status(run)}
-        {outcome_note(run)}
-        <OperationActions run=run id=id refetch=refetch/>
+        {outcome_note(run, has_old_quorum)}
+        <OperationActions run=run id=id refetch=refetch has_old_quorum=has_old_quorum/>
         <section class="panel" aria-label="Steps">{steps}</section>
     }
     .boxed()
@@ -145,7 +153,7 @@ fn approver_note(detail: &OperationDetail) -> Option<AnyView> {
 }
 
 /// The result of a finished operation, or the reason why it is paused.
-fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
+fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>) -> AnyView {
     let is_key_operation = run.with_untracked(|r| changes_keys(&r.detail.plan.kind));
     let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan).filter(|_| !r.detail.cleaned_up));
     let is_cleanup = run.with_untracked(|r| r.detail.plan.kind == OperationKind::CleanUp.name());
@@ -162,6 +170,9 @@ fn outcome_note(run: RwSignal<LiveOperation>) -> AnyView {
     let view = move || {
         let (state, reason, cluster, recheck_result) = result.get();
         match state {
+            OperationState::Waiting if has_old_quorum.get() => Some(view! {
+                <Note tone=Tone::Bad title="Quorum has returned" role="alert"><p>{OLD_QUORUM_ADVICE}</p></Note>
+            }.boxed()),
             OperationState::Waiting => {
                 let closed = cluster.filter(|_| run.with_untracked(|r| r.detail.summary.waits_to_open()));
                 let link = closed.map(|id| link_button(ButtonVariant::Plain, routes::cluster_keys(&id), "Check keys"));
@@ -294,9 +305,18 @@ fn arrange_actions(choices: &[OperationAction], is_lock: bool) -> (Vec<Operation
 }
 
 #[component]
-fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Callback<()>) -> AnyView {
+fn OperationActions(
+    run: RwSignal<LiveOperation>,
+    id: OperationId,
+    refetch: Callback<()>,
+    has_old_quorum: Memo<bool>,
+) -> AnyView {
     let is_lock = run.with_untracked(|r| r.detail.summary.is_host_lock());
-    let choices = memo(move || run.with(|r| arrange_actions(&r.detail.choices, is_lock)));
+    let choices = memo(move || {
+        let (mut visible, collapsed) = run.with(|r| arrange_actions(&r.detail.choices, is_lock));
+        visible.retain(|action| *action != OperationAction::Proceed || !has_old_quorum.get());
+        (visible, collapsed)
+    });
     let task = RequestTask::new();
     let live = LiveStore::get();
     let confirming = RwSignal::new(None::<OperationAction>);
@@ -330,7 +350,8 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
         confirmation_label.unwrap_or_else(|| action_texts(action, is_lock).0.to_owned())
     };
     let button = move |action: OperationAction| {
-        let button_variant = if matches!(action, OperationAction::Retry | OperationAction::Proceed) {
+        let is_way_back = action == OperationAction::Undo && has_old_quorum.get_untracked();
+        let button_variant = if is_way_back || matches!(action, OperationAction::Retry | OperationAction::Proceed) {
             ButtonVariant::Primary
         } else {
             ButtonVariant::Plain
