@@ -214,6 +214,57 @@ test("a waiting restore is opened with primary buttons @phone @soak", async ({ p
   expect(etcdctl("get --print-value-only /restored")).toBe("yes");
 });
 
+test("two dead hosts lead to three healthy voters and a new snapshot @phone @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
+  test.setTimeout(900_000);
+  expectedTrouble.push(...refusal(422, "/rpc/patroni"));
+  server.standing = undefined;
+  const [survivor, ...lost] = cluster.hosts;
+  const countWords = async () => (await page.getByRole("main").innerText()).match(/\S*\w\S*/g)!.length;
+  onHost(survivor.number, "etcdctl put survivor-key kept");
+  await labAsync(["kill", ...lost.map((host) => host.number)]);
+
+  await logIn(page, server.logins.admin);
+  await followFromList(page, "Bring the failed members back");
+  await expect(banner(page).getByText("Bring the failed members back")).toBeInViewport();
+  await shots(page, "banner-no-quorum");
+  await banner(page).getByRole("link", { name: "Recover cluster…" }).click();
+
+  for (const host of lost) await page.getByRole("checkbox", { name: `${host.name} is powered off` }).check();
+  const formWords = await countWords();
+  await shots(page, "recovery-form");
+  await page.getByRole("button", { name: "Review the plan" }).click();
+  await page.getByLabel("Name", { exact: true }).fill(cluster.name);
+  const words = formWords + (await countWords());
+  test.info().annotations.push({ type: "words", description: String(words) });
+  expect(words).toBeLessThan(275);
+  await shots(page, "recovery-plan");
+  await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
+  await press(page, "Recover");
+
+  await expectOutcome(page.getByText("Clients are shut out"), 240_000);
+  await page.getByRole("link", { name: "Check keys" }).click();
+  await expect(page.getByText("Read-only. These are the keys")).toBeVisible();
+  await expect(page.getByRole("tree", { name: "Keys" }).getByText("survivor-key")).toBeVisible();
+  await expect(page.getByRole("button", { name: "New key" })).toHaveCount(0);
+  await shots(page, "keys-closed");
+  await pressAndConfirm(page, "Open to clients");
+
+  await expect(banner(page).getByText(/^Host not fenced: /)).toHaveCount(2, { timeout: 120_000 });
+  await primary(page, "Add members…");
+  await shots(page, "banner-recovered");
+  for (const host of lost) await labAsync(["start", host.number]);
+  await expect(banner(page).getByText(/^Host not fenced: /)).toHaveCount(0, { timeout: 180_000 });
+  await expect(banner(page).getByRole("link", { name: "Add members…" })).toHaveAttribute("href", /host=.+,.+/);
+  await press(page, "Add members…");
+  await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
+  await press(page, "Add");
+  await expectOutcome(page.getByText("Done and verified"), 240_000);
+  await press(page, "View cluster");
+
+  await expect(page.locator(".cluster-health")).toHaveText(HEALTHY);
+  expect((await server.api.list(`/snapshots?cluster=${cluster.id}`))[0]).toMatchObject({ actor: "console", state: "good" });
+});
+
 test("a majority that returns during a recovery leads to the rollback @phone @soak", async ({ page, console: server, cluster }) => {
   server.standing = undefined;
   const lost = cluster.hosts.slice(1);

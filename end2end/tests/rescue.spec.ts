@@ -31,6 +31,7 @@ test("a cluster that lost two of three hosts is rescued from the third @soak", a
     await shotsWideAndNarrow(page, "no-quorum");
     await page.getByRole("link", { name: "Recover cluster…" }).click();
     await expect(page.getByText("The reachable members cannot form a quorum")).toBeVisible({ timeout: 120_000 });
+    await page.getByRole("heading", { name: "Surviving data" }).click();
     const left = page.getByRole("region", { name: "Surviving data" });
     await expect(left.getByRole("row", { name: new RegExp(survivor.name) })).toContainText("Running, no quorum");
     for (const host of lost) await expect(left.getByRole("row", { name: new RegExp(host.name) })).toContainText("Host unreachable");

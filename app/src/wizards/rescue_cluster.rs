@@ -47,7 +47,6 @@ pub(crate) fn RescueCluster() -> AnyView {
 #[derive(Clone, Copy)]
 struct RecoveryWizard {
     cluster: StoredValue<ClusterId>,
-    name: StoredValue<String>,
     report: RwSignal<Option<SurvivorSummary>>,
     inspected_at: RwSignal<Option<Timestamp>>,
     /// Tracks manual refreshes, and holds the error of any inspection.
@@ -76,7 +75,6 @@ impl RecoveryWizard {
     fn new(view: &ClusterView, requested: Option<SnapshotId>) -> Self {
         let wizard = Self {
             cluster: StoredValue::new(view.id.clone()),
-            name: StoredValue::new(view.name.clone()),
             report: RwSignal::new(None),
             inspected_at: RwSignal::new(None),
             inspect_task: RequestTask::new(),
@@ -202,18 +200,17 @@ impl RecoveryWizard {
         let inspected_ago = move || self.inspected_at.get().map(time::ago);
         let fields = view! {
             {sources::panel(self)}
-            <section class="panel" aria-label="Surviving data">
-                <div class="panel-head">
-                    <h2>"Surviving data"</h2>
-                    <Button label="Refresh" busy=inspecting on_press=refresh/>
-                </div>
-                <p class="muted">"Read from each data directory "{move || inspected_ago()}" and refreshed automatically. Members are sorted by last WAL entry, then by applied \
-                 index, most recent first. Nothing was changed."</p>
-                <DataTable caption="Surviving members" columns=&survivors::COLUMNS rows=self.select(survivors::rows)/>
-                {move || warnings.get().into_iter().map(warning_note).collect_view()}
-            </section>
+            {move || warnings.get().into_iter().map(warning_note).collect_view()}
             {unreachable_hosts::panel(self)}
             {unreachable_hosts::missing_disk_panel(self)}
+            <details class="panel">
+                <summary><h2>"Surviving data"</h2></summary>
+                <section aria-label="Surviving data">
+                    <p class="muted">"Read from each data directory "{move || inspected_ago()}" and refreshed automatically. The most recent data is first."</p>
+                    <DataTable caption="Surviving members" columns=&survivors::COLUMNS rows=self.select(survivors::rows)/>
+                    <Button label="Refresh" busy=inspecting on_press=refresh/>
+                </section>
+            </details>
             {self.bump.view(self.task)}
             {self.urls.view(self.task)}
             <details class="panel">
@@ -254,7 +251,7 @@ impl RecoveryWizard {
         )
     }
 
-    /// The notice that says whether recovery is needed. It stays visible during the plan review.
+    /// The notice that says whether recovery is needed. A way back to quorum also shows during the plan review.
     fn quorum_notice(self) -> AnyView {
         let restart_advice = self.select(|report| report.restart_advice.clone());
         let note = move || match restart_advice.get() {
@@ -270,11 +267,10 @@ impl RecoveryWizard {
                 }
                 .boxed()
             }
+            None if self.plan.with(Option::is_some) => ().into_any(),
             None => view! {
                 <Note tone=Tone::Bad title="The reachable members cannot form a quorum">
-                    <p>"If you can repair a failed host with its disk intact, do that instead: no data is \
-                     lost, and this page updates when the host is back. Quorum recovery creates a new \
-                     cluster from the surviving data."</p>
+                    <p>"Bring a failed host back if you can. Nothing is lost then."</p>
                 </Note>
             }
             .boxed(),

@@ -53,10 +53,9 @@ fn kind_texts(kind: OperationKind) -> (&'static str, &'static str) {
         K::ReplaceMember => {
             ("The old member leaves, and the new member copies the cluster's data.", "The old data is not deleted.")
         }
-        K::RescueCluster => (
-            "The cluster gets quorum again, with the data of the recovery source.",
-            "The current data is kept on the hosts.",
-        ),
+        K::RescueCluster => {
+            ("The cluster regains quorum with the source's data.", "The current data is kept on the hosts.")
+        }
         K::RestoreInPlace => ("The snapshot replaces all keys.", "The current data is kept on the hosts."),
         K::RestoreNew => {
             ("A new cluster starts with the snapshot's keys.", "Later, you can uninstall the new cluster.")

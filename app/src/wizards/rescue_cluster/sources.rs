@@ -166,7 +166,6 @@ pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
                 {move || alternatives()}
                 {external_source_controls(wizard)}
             </details>
-            <p class="muted">"All surviving data is copied first. Only the copy is opened, in an isolated temporary etcd."</p>
         </section>
     }
     .boxed()

@@ -3,7 +3,6 @@
 //! A host is excluded only after the user has confirmed it, and never if it has become reachable or has its disk again.
 
 use super::RecoveryWizard;
-use crate::components::display::Icon;
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::data::{BoxedView, memo};
 use crate::routes;
@@ -49,7 +48,9 @@ pub(super) fn excluded_hosts(members: &[Survivor], confirmed: &[HostId]) -> Vec<
 type HostToConfirm = (HostId, String, String);
 
 fn host_to_confirm(member: &Survivor) -> Option<HostToConfirm> {
-    Some((member.host.clone()?, member.host_name.clone(), member.problem.clone()))
+    // The table of survivors has the connection errors.
+    let problem = if member.is_reachable() { member.problem.clone() } else { String::new() };
+    Some((member.host.clone()?, member.host_name.clone(), problem))
 }
 
 /// A group of checkboxes: the confirmed hosts, the input name, and the label text before and after a host's name.
@@ -76,7 +77,6 @@ fn unreachable_section(
     unregistered: Memo<Vec<String>>,
 ) -> AnyView {
     let error = wizard.task.field_error("unfenced");
-    let name = wizard.name.get_value();
     // Hide the error once every host is confirmed, because validation runs again only on the next submit.
     let visible_error = move || {
         let has_unconfirmed_host = |report: &SurvivorSummary| {
@@ -96,19 +96,13 @@ fn unreachable_section(
             view! { <p>{text}</p> {link_button(ButtonVariant::Plain, routes::HOSTS.to_owned(), "View hosts")} }.boxed()
         })
     };
-    let text = ("I confirm that ", " is powered off, or isolated from the other members and from clients");
+    let text = ("", " is powered off, or isolated from members and clients");
     let group = CheckboxGroup { confirmed: wizard.unfenced, name: "unfenced", label: text };
     let checkboxes = move || hosts.get().into_iter().map(|host| host_checkbox(group, host)).collect_view();
     view! {
         <section class="panel" aria-label="Unreachable hosts">
             <h2>"Unreachable hosts"</h2>
-            <div class="note tone-risk">
-                {Icon::Risk.view()}
-                <p>"etcd on an unreachable host could restart and serve stale data to clients. Power off each \
-                 host, or isolate it from the other members and from clients, and confirm it below. In the \
-                 review, you confirm again by typing "<strong>{name}</strong>". After the cluster is opened to clients, the console disables etcd on each host as soon as \
-                 it is reachable. An alarm stays active until then."</p>
-            </div>
+            <p>"An old member that still runs can serve stale data."</p>
             {move || unregistered_note()}
             <fieldset class="choice-list">
                 <legend class="sr-only">"Hosts that are powered off or isolated"</legend>

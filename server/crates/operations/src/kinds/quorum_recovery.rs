@@ -263,6 +263,7 @@ fn build_plan(
         .member_data(source_host(source))
         .map_or(120, |member_data| processing_timeout_seconds(member_data.bytes.0));
     let data_source = data_source(record, source, (report, inputs), &restores, source_timeout_seconds);
+    checks.extend(checks::temporary_etcd_check(report, &data_source));
     let hosts: Vec<&MemberHost> = restores
         .iter()
         .map(|restore| restore.member_host)
@@ -344,7 +345,7 @@ fn data_source<'a>(
                         release: inputs.release.clone(),
                         timeout_seconds: source_timeout_seconds,
                     };
-                    DataSource::DatabaseAndWal { host: host.clone(), temp_etcd }
+                    DataSource::DatabaseAndWal { host: host.clone(), temp_etcd: Box::new(temp_etcd) }
                 }
                 // The source host cannot take part. `source_check` fails in this case, so the plan never runs.
                 None => DataSource::Database { host: host.clone() },

@@ -88,8 +88,8 @@ pub(super) fn member_check(
         }
         MemberDisposition::Unfenced(member_host, reason) if declared_off(&member_host.host.id) => {
             let message = format!("{reason}; declared powered off or isolated");
-            let advice = "Until the console fences this host, its old etcd can start and serve stale data to clients";
-            Check::new("fenced", name, Verdict::Warn, message, advice)
+            // One warning of the plan covers all of these hosts.
+            Check::new("fenced", name, Verdict::Pass, message, "")
         }
         MemberDisposition::Unfenced(_, reason) => {
             let advice = "Make sure that the host is powered off or isolated from the other members and from clients, then \
@@ -249,7 +249,7 @@ pub(super) fn warnings(
 ) -> Vec<String> {
     let included: Vec<&str> = builder.members_after.iter().map(|m| m.name.as_str()).collect();
     let mut warnings = vec![format!(
-        "{} restarts with {} of its {} members ({}). Add the others as new members afterwards.",
+        "{} restarts with {} of its {} members ({}).",
         record.name,
         included.len(),
         record.members.len(),
@@ -262,10 +262,8 @@ pub(super) fn warnings(
     let unfenced: Vec<&str> = builder.unfenced.iter().map(|task| task.host_name.as_str()).collect();
     if !unfenced.is_empty() {
         warnings.push(format!(
-            "Not fenced: {}. If these hosts return together before you open the cluster to clients, roll back \
-             and no data is lost. After that, they can serve stale data, and together accept writes, until \
-             the console reaches them and stops etcd. That takes seconds, so start one host at a time. An alarm \
-             stays active until then.",
+            "Not fenced: {}. If they return after you open the cluster, they can serve stale data and accept writes \
+             until the console stops them. Start one host at a time.",
             unfenced.join(", ")
         ));
     }
@@ -284,42 +282,29 @@ pub(super) fn warnings(
          recovery ends it as if you chose Finish manually."
         )
     }));
-    if let DataSource::DatabaseAndWal { host, temp_etcd } = &builder.source {
-        let installed = report.inspection(host).and_then(|inspection| inspection.etcd_version);
-        let version = temp_etcd.release.as_ref().map(|release| release.version).or(installed);
-        warnings.extend(version.and_then(known_issues_warning));
-    }
     warnings.extend(restoring::bump_warning(params.bump));
     warnings.push(restoring::clients_warning(record));
     warnings
 }
 
-fn known_issues_warning(version: Version) -> Option<String> {
+/// Names the release that opens the copy. Its known issues cannot harm the original, so they are no warning.
+pub(super) fn temporary_etcd_check(report: &SurvivorReport, source: &DataSource<'_>) -> Option<Check> {
+    let DataSource::DatabaseAndWal { host, temp_etcd } = source else { return None };
+    let (version, origin) = match &temp_etcd.release {
+        Some(release) => (release.version, "transferred to the host but not installed"),
+        None => (report.inspection(host)?.etcd_version?, "the installed release"),
+    };
+
+    let mut message = format!("etcd {version}, {origin}, opens a copy of the data");
     let issues = version.force_new_cluster_issues();
-    (!issues.is_empty()).then(|| {
-        format!(
-            "The temporary etcd {version} has known issues: {}. It opens only a copy of the data. If it fails, roll \
-             back and choose another recovery source.",
-            issues.join("; ")
-        )
-    })
+    if !issues.is_empty() {
+        message += &format!(". If it fails, roll back and choose another source. Known issues: {}", issues.join("; "));
+    }
+    Some(Check::new("temporary_etcd", "", Verdict::Pass, message, ""))
 }
 
 pub(super) fn notes(params: &RescueParams, builder: &RecoveryPlanBuilder<'_>) -> Vec<String> {
-    let mut notes = Vec::new();
-    if let DataSource::DatabaseAndWal { temp_etcd, .. } = &builder.source {
-        notes.push(match &temp_etcd.release {
-            Some(release) => format!(
-                "A temporary etcd {} opens a copy of the data. That release is transferred to the host but not \
-                 installed.",
-                release.version
-            ),
-            None => {
-                "No etcd release is available to the console, so the installed etcd opens a copy of the data.".into()
-            }
-        });
-    }
-    notes.extend(restoring::bump_note(params.bump));
+    let mut notes = Vec::from_iter(restoring::bump_note(params.bump));
     if builder.changes_urls() {
         notes.push(format!("New client endpoints: {}", builder.restore.target.endpoints()));
     }

@@ -185,7 +185,7 @@ impl RecoveryPlanBuilder<'_> {
         let tasks = self.unfenced.iter().cloned().map(Effect::CreateHostTask);
         let actions =
             [self.no_quorum_guard(excluded, otherwise), record].into_iter().chain(tasks.map(Action::from)).collect();
-        let title = "Remove the excluded members from the inventory and schedule their fencing";
+        let title = "Drop the excluded members and schedule their fencing";
         Step::new(
             "fence",
             title,

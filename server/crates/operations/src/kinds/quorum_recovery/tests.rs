@@ -206,10 +206,10 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
 }
 
 #[test]
-fn plan_warns_about_force_new_cluster_bugs_in_the_temporary_etcd_version() {
-    let warnings = sample_plan().warnings.join("\n");
-    assert!(warnings.contains("etcd 3.5.33 has known issues") && warnings.contains("ahead of its WAL"), "{warnings}");
-    assert!(!warnings.contains("learners behind"), "only the installed 3.5.16 has this bug: {warnings}");
+fn plan_names_the_force_new_cluster_bugs_in_the_temporary_etcd_version() {
+    let message = sample_plan().checks.into_iter().find(|check| check.name == "temporary_etcd").unwrap().message;
+    assert!(message.starts_with("etcd 3.5.33") && message.contains("ahead of its WAL"), "{message}");
+    assert!(!message.contains("learners behind"), "only the installed 3.5.16 has this bug: {message}");
 }
 
 #[test]
