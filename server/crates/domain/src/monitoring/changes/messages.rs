@@ -67,6 +67,9 @@ pub struct Message {
     pub last_at: Timestamp,
     pub is_severe: bool,
     pub is_commonplace: bool,
+    /// It is not in etcd's JSON format, so it can come from any command of the unit and have any secret in its text.
+    #[serde(default)]
+    pub is_plain: bool,
 }
 
 /// `log` is in order of time.
@@ -82,6 +85,7 @@ pub fn messages(log: &[(Timestamp, LogLine)], fingerprint: Fingerprint<'_>) -> V
         if is_stopping || text.starts_with(char::is_whitespace) {
             continue;
         }
+        let is_plain = !text.starts_with('{');
         let (level, message, error) = split_line(&LogLine { text, ..*line });
         if matches!(level.as_str(), "info" | "debug") || is_noise(&message) {
             continue;
@@ -107,6 +111,7 @@ pub fn messages(log: &[(Timestamp, LogLine)], fingerprint: Fingerprint<'_>) -> V
             last_at: *at,
             is_severe: matches!(level.as_str(), "error" | "fatal" | "panic" | "dpanic") || is_fatal_text(&message),
             is_commonplace,
+            is_plain,
         });
     }
     all

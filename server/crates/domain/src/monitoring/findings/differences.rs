@@ -43,7 +43,13 @@ pub(super) fn add(finding: &mut Finding, observed: &ClusterObservation<'_>) {
         |line: &Detail| finding.evidence.contains(quoted_part(line)) && finding.evidence.contains(&line.values);
     lines.retain(|(_, line)| line.topic != LOG || !is_quoted(line));
 
-    insert(finding, in_order(lines));
+    let mut lines = in_order(lines);
+    let messages = diagnosis.members.iter().flat_map(|member| &member.differences.messages);
+    for message in messages.filter(|message| message.is_plain) {
+        lines.iter_mut().for_each(|(_, line)| quote_as_value(line, message));
+    }
+
+    insert(finding, lines);
     for line in affected.iter().filter_map(|member| earlier_cause(member)).chain(coverage(&affected)) {
         finding.add_detail(line);
     }
@@ -59,6 +65,15 @@ fn insert(finding: &mut Finding, lines: Vec<(i32, Detail)>) {
     let position = usize::from(has_error);
     finding.details.splice(position..position, Vec::from_iter(lines.by_ref().take(leading)));
     finding.details.extend(lines);
+}
+
+/// Moves a message from the text of its line to the values, which only operators see.
+fn quote_as_value(line: &mut Detail, message: &Message) {
+    let Some(rest) = line.text.strip_prefix(&format!("“{}”", message.text)) else { return };
+    line.text = format!("a message{rest}");
+    if line.values.is_empty() {
+        line.values.clone_from(&message.text);
+    }
 }
 
 fn quoted_part(line: &Detail) -> &str {
@@ -200,4 +215,23 @@ fn coverage(members: &[&MemberDiagnosis]) -> Vec<Detail> {
     };
     lines.push(Detail { text: format!("{opening}: {}.", join_with_and(&topics)), ..Detail::default() });
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Timestamp;
+    use crate::monitoring::changes::messages;
+    use crate::monitoring::diagnosis::LogLine;
+
+    #[test]
+    fn output_of_another_command_is_only_a_value() {
+        let log = [(Timestamp(0), LogLine::from("ls: cannot access '/run/s3cret'".to_owned()))];
+        let [message] = messages(&log, &str::to_owned).try_into().unwrap();
+        let (_, mut line) = message_line("db1", &message);
+
+        quote_as_value(&mut line, &message);
+        assert!(message.is_plain && line.values.contains("s3cret"));
+        assert_eq!(line.text, "a message is new, 1 time");
+    }
 }
