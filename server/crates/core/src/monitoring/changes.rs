@@ -4,7 +4,7 @@ use super::Monitoring;
 use crate::error::CoreError;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEventKind, ClusterRecord, ClusterView, MemberView};
-use quorate_domain::monitoring::changes::{Change, Difference, Health, Profile, Reading};
+use quorate_domain::monitoring::changes::{Change, Difference, Health, Profile, Reading, Topic};
 use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::findings::Detail;
 use quorate_domain::operations::OperationKind as Kind;
@@ -35,16 +35,41 @@ pub(super) fn current(mut profiles: Profiles, record: &ClusterRecord) -> Profile
     profiles
 }
 
-fn author(change: &Change, operations: &[OperationSpan]) -> Option<OperationId> {
-    let changes_hosts = |kind: Kind| {
-        !kind.properties().changes_keys && !matches!(kind, Kind::Defragment | Kind::MoveLeader | Kind::ReclaimSpace)
-    };
-    let overlaps = |operation: &&OperationSpan| {
-        operation.start <= change.at.plus_millis(SLACK_MILLIS)
+/// Whether an operation of this kind can change the facts of a topic.
+fn can_change(kind: Kind, topic: Topic) -> bool {
+    match topic {
+        _ if kind.takes_hosts_down() => true,
+        Topic::Kernel | Topic::Network | Topic::Names | Topic::Mounts => false,
+        Topic::Firewall => matches!(
+            kind,
+            Kind::InstallCluster
+                | Kind::RestoreNew
+                | Kind::AddMember
+                | Kind::ReplaceMember
+                | Kind::RemoveMember
+                | Kind::ShrinkCluster
+        ),
+        _ => {
+            !kind.properties().changes_keys && !matches!(kind, Kind::Defragment | Kind::MoveLeader | Kind::ReclaimSpace)
+        }
+    }
+}
+
+fn author<'a>(change: &Change, operations: &'a [OperationSpan]) -> Option<&'a OperationSpan> {
+    operations.iter().find(|operation| {
+        operation.kind.is_some_and(|kind| can_change(kind, change.topic))
+            && operation.start <= change.at.plus_millis(SLACK_MILLIS)
             && operation.end.is_none_or(|end| change.not_before <= end.plus_millis(SLACK_MILLIS))
+    })
+}
+
+/// Others work on a host during its maintenance. And a change without a time of its own may only be near an operation.
+fn is_own(change: &Change, operations: &[OperationSpan]) -> Option<bool> {
+    let is_certain = |operation: &&OperationSpan| {
+        !operation.kind.is_some_and(Kind::takes_hosts_down)
+            && (change.not_before == change.at || matches!(change.topic, Topic::Members | Topic::Binary))
     };
-    let operation = operations.iter().filter(|operation| operation.kind.is_some_and(changes_hosts)).find(overlaps);
-    operation.map(|operation| operation.id.clone())
+    author(change, operations).filter(is_certain).map_or(Some(false), |operation| operation.end.map(|_| true))
 }
 
 /// One line without values for each author, topic and file. Members with the same change share it.
@@ -52,7 +77,9 @@ fn event_lines(changes: &[(String, Vec<Change>)], operations: &[OperationSpan]) 
     let mut lines: Vec<(Option<OperationId>, Detail)> = Vec::new();
     for (member, changes) in changes {
         let mut by_author: BTreeMap<Option<OperationId>, Vec<Difference>> = BTreeMap::new();
-        changes.iter().for_each(|change| by_author.entry(author(change, operations)).or_default().push(change.into()));
+        changes.iter().for_each(|change| {
+            by_author.entry(author(change, operations).map(|own| own.id.clone())).or_default().push(change.into())
+        });
 
         for (author, differences) in by_author {
             for (_, line) in Detail::of_differences(member, &Difference::distinct(&differences), "") {
@@ -117,13 +144,16 @@ impl Monitoring {
             }
         }
         changes.sort_by(|a, b| a.0.cmp(&b.0));
-        tx.set_profiles(&record.id, &profiles).await?;
 
-        let earliest: Option<Timestamp> = changes.iter().flat_map(|(_, all)| all).map(|change| change.not_before).min();
+        let times = changes.iter().flat_map(|(_, all)| all).map(|change| change.not_before);
+        let earliest: Option<Timestamp> = times.chain(profiles.values().filter_map(Profile::unattributed_since)).min();
         let operations = match earliest {
             Some(since) => self.store.operation_spans(&record.id, since.plus_millis(-SLACK_MILLIS)).await?,
             None => Vec::new(),
         };
+        profiles.values_mut().for_each(|profile| profile.attribute(|change| is_own(change, &operations)));
+        tx.set_profiles(&record.id, &profiles).await?;
+
         let mut events = Vec::new();
         for (operation, line) in event_lines(&changes, &operations) {
             let (cluster, kind) = (record.id.clone(), ClusterEventKind::MemberChanged);

@@ -13,6 +13,8 @@ const DIFFERS_FROM_PEERS: i32 = 90;
 const JUST_MADE: i32 = 80;
 const RECENT: i32 = 50;
 const BEFORE_RESTART: i32 = 45;
+/// A finished operation of the console has made and verified the change.
+const OWN: i32 = 35;
 const PENDING: i32 = 30;
 /// A new error names the setting, its value or its file.
 const MENTIONED: i32 = 25;
@@ -38,6 +40,8 @@ pub struct Difference {
     pub at: Option<Timestamp>,
     /// Whether etcd has not been restarted since.
     pub is_pending: bool,
+    #[serde(default)]
+    pub is_own: bool,
     pub rank: i32,
 }
 
@@ -69,6 +73,7 @@ impl Difference {
             file: after.or(before).map(|fact| fact.file.clone()).unwrap_or_default(),
             at: None,
             is_pending: false,
+            is_own: false,
             rank: rank + weight,
         }
     }
@@ -107,7 +112,12 @@ impl Profile {
         let facts = self.changes.iter().filter_map(|change| {
             let difference = Difference::from(change);
             let rank = difference.rank + self.rank(change, now)?;
-            Some(Difference { rank, is_pending: change.stage == Stage::Pending, ..difference })
+            Some(Difference {
+                rank,
+                is_pending: change.stage == Stage::Pending,
+                is_own: change.is_own == Some(true),
+                ..difference
+            })
         });
         let reference = self.healthy_at.map_or(Reference::None, Reference::Past);
         let mut differences = Differences { reference, facts: facts.collect(), ..Differences::default() };
@@ -122,13 +132,14 @@ impl Profile {
     }
 
     fn rank(&self, change: &Change, now: Timestamp) -> Option<i32> {
-        match change.stage {
+        let rank = match change.stage {
             Stage::Pending => Some(PENDING),
             Stage::Applied => Some(UNPROVEN),
             Stage::Worked(since) if now.since(since) < 15 * MINUTE => Some(JUST_MADE),
             Stage::Worked(since) if now.since(since) < DAY => Some(RECENT),
             Stage::Worked(_) => (self.process.is_empty() || self.started_at > change.at).then_some(BEFORE_RESTART),
-        }
+        };
+        rank.map(|rank| if change.is_own == Some(true) { OWN } else { rank })
     }
 }
 

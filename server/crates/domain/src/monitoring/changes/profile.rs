@@ -49,6 +49,9 @@ pub struct Change {
     /// The change was not made before this time.
     pub not_before: Timestamp,
     pub(super) stage: Stage,
+    /// Whether one of the console's operations made the change; `None` until that operation has ended.
+    #[serde(default)]
+    pub(super) is_own: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,6 +138,22 @@ impl Profile {
         new.into_iter().filter(|change| !is_first && is_event(change)).collect()
     }
 
+    /// The earliest possible time of the changes whose author is not known yet.
+    pub fn unattributed_since(&self) -> Option<Timestamp> {
+        self.changes.iter().filter(|change| change.is_own.is_none()).map(|change| change.not_before).min()
+    }
+
+    /// `is_own` returns `None` for a change that an unfinished operation may have made.
+    pub fn attribute(&mut self, is_own: impl Fn(&Change) -> Option<bool>) {
+        for change in self.changes.iter_mut().filter(|change| change.is_own.is_none()) {
+            change.is_own = is_own(change);
+            // An operation restarts the member that it changes, but can touch the file again afterwards.
+            if change.is_own == Some(true) && change.stage == Stage::Pending {
+                change.stage = Stage::Applied;
+            }
+        }
+    }
+
     /// The files can have changed before the console first saw the process.
     fn begin(&mut self, reading: &Reading) {
         (self.facts, self.process) = (reading.facts.clone(), reading.process.clone());
@@ -158,6 +177,7 @@ impl Profile {
                 at: exact.unwrap_or(reading.at).min(reading.at),
                 not_before: exact.unwrap_or(self.thorough_at),
                 stage: Stage::Pending,
+                is_own: None,
             }
         });
         changes.collect()

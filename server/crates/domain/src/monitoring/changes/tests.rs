@@ -190,6 +190,21 @@ fn only_messages_of_a_well_cluster_become_normal() {
 }
 
 #[test]
+fn change_of_a_finished_operation_ranks_below_an_older_change_by_others() {
+    let mut profile = profile_of(&[]);
+    let both = [(Firewall, "rule", "drop"), (Settings, "quota", "1")];
+    profile.update(&reading(1, Some(-10), &both[..1]), Well);
+    profile.update(&reading(HOUR, Some(-10), &both), Disturbed);
+    profile.attribute(|change| (change.topic == Firewall).then_some(false));
+    assert!(profile.unattributed_since().is_some());
+
+    profile.attribute(|_| Some(true));
+    let failed = evidence(&mut profile, &reading(HOUR + 1, Some(-10), &both), Down);
+    assert_eq!(listed(&failed), ["rule - drop", "quota - 1"]);
+    assert!(failed.facts[1].is_own && !failed.facts[1].is_pending && !failed.facts[0].is_own);
+}
+
+#[test]
 fn setting_that_a_new_error_names_comes_first() {
     let mut profile = profile_of(&[]);
     let failed = reading(1, None, &[(Settings, "log-level", "debug"), (Settings, "max-wals", "x")]);

@@ -326,6 +326,7 @@ fn guess_gives_way_to_a_suspect_change_or_to_an_earlier_cause() {
             after: None,
             file,
             at: Some(Timestamp(0)),
+            is_own: false,
             is_pending: false,
             rank: 100,
         };

@@ -129,8 +129,9 @@ fn message_line(member: &str, message: &Message) -> (i32, Detail) {
 impl Detail {
     /// One line with its rank for each topic and file. `peer` is the reference of the differences without a time.
     pub fn of_differences(member: &str, differences: &[Difference], peer: &str) -> Vec<(i32, Self)> {
-        let key =
-            |fact: &Difference| (fact.topic, fact.file.clone(), fact.is_pending, fact.at.is_none(), fact.rank / 45);
+        let key = |fact: &Difference| {
+            (fact.topic, fact.file.clone(), fact.is_pending, fact.is_own, fact.at.is_none(), fact.rank / 45)
+        };
         let mut sorted: Vec<&Difference> = differences.iter().collect();
         sorted.sort_by_key(|fact| (key(fact), Reverse(fact.rank)));
 
@@ -142,6 +143,9 @@ impl Detail {
             }
             if first.is_pending {
                 text += ", from its next start";
+            }
+            if first.is_own {
+                text += ", by an operation of the console";
             }
 
             let values = shown.iter().filter_map(|fact| describe_values(fact, peer, shown.len() > 1));
