@@ -11,7 +11,7 @@ pub const LOG_PATTERN: &str =
     r#"^[^{]|"level":"(warn|error|dpanic|panic|fatal)"|received signal|starting an etcd server"#;
 
 /// What etcd and systemd log during any outage or any start. Such a message says nothing about the cause.
-const COMMONPLACE_PHRASES: [&str; 34] = [
+const COMMONPLACE_PHRASES: [&str; 35] = [
     "request stats",
     "timed out waiting for read index",
     "closed TCP streaming",
@@ -22,6 +22,7 @@ const COMMONPLACE_PHRASES: [&str; 34] = [
     "connection refused",
     "connection reset",
     "broken pipe",
+    "transport is closing",
     "closed network connection",
     "EOF",
     "context canceled",

@@ -1,8 +1,9 @@
 //! Turns the members' differences into the evidence of the findings that report a failure.
 
+use super::causes::describe_problem;
 use super::{ClusterObservation, Detail, Finding, FindingCode as Code};
 use crate::monitoring::changes::{Difference, Message, Reference, Topic};
-use crate::monitoring::diagnosis::MemberDiagnosis;
+use crate::monitoring::diagnosis::{CauseKind, MemberDiagnosis};
 use crate::plural::{join_with_and, pluralize_grouped};
 use crate::redaction::HIDDEN;
 use std::cmp::Reverse;
@@ -50,6 +51,20 @@ pub(super) fn add(finding: &mut Finding, observed: &ClusterObservation<'_>) {
     }
 
     insert(finding, lines);
+    // Without an inspection, the other lines are only what was known before.
+    let uninspected = affected.iter().filter(|member| member.host.is_some() && !member.host_unreachable);
+    let errors =
+        Vec::from_iter(uninspected.filter(|member| !member.problem.is_empty()).map(|member| describe_problem(member)));
+    finding.details.sort_by_key(|line| !errors.contains(&line.text));
+
+    if let Some(member) =
+        affected.iter().find(|member| waits_for_restart(member)).filter(|_| finding.cause == Some(CauseKind::Unknown))
+    {
+        finding.advise_first(&format!(
+            "The files of {} have changed since it was last healthy. If that was the fix, restart etcd there.",
+            member.member
+        ));
+    }
     for line in affected.iter().filter_map(|member| earlier_cause(member)).chain(coverage(&affected)) {
         finding.add_detail(line);
     }
@@ -189,6 +204,11 @@ fn describe_values(difference: &Difference, peer: &str, with_name: bool) -> Opti
     (!values.is_empty()).then(|| format!("{name}{}", values.join(", ")))
 }
 
+fn waits_for_restart(member: &MemberDiagnosis) -> bool {
+    let Reference::Past(healthy_at) = member.differences.reference else { return false };
+    member.differences.facts.iter().any(|fact| fact.is_pending && fact.at > Some(healthy_at))
+}
+
 fn earlier_cause(member: &MemberDiagnosis) -> Option<Detail> {
     let (at, evidence) = member.differences.earlier_cause.as_ref()?;
     Some(Detail {
@@ -206,7 +226,9 @@ fn coverage(members: &[&MemberDiagnosis]) -> Vec<Detail> {
 
     let compared = members.iter().map(|member| &member.differences).filter(|all| !all.unchanged.is_empty());
     let compared: Vec<_> = compared.filter(|all| all.reference != Reference::None).collect();
-    let Some(first) = compared.first() else { return lines };
+    // The change can be on a host that was not read.
+    let are_all_read = members.iter().all(|member| member.problem.is_empty());
+    let Some(first) = compared.first().filter(|_| are_all_read) else { return lines };
 
     let is_unchanged = |topic: &&Topic| compared.iter().all(|all| all.unchanged.contains(topic));
     let topics: Vec<String> = first.unchanged.iter().filter(is_unchanged).map(|topic| topic.label().into()).collect();

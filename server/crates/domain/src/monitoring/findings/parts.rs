@@ -79,9 +79,11 @@ impl Finding {
 
     /// The number of details that a page shows without a click.
     pub fn open_details(&self) -> usize {
-        let has_differences = self.details.first().is_some_and(|first| !first.topic.is_empty());
+        let has_differences = self.details.iter().take(3).any(|line| !line.topic.is_empty());
+        // The cause of a broken link only says where it breaks.
         if self
             .cause
+            .filter(|_| self.code != FindingCode::PeerLinkDown)
             .filter(|cause| !matches!(cause, CauseKind::Stopped | CauseKind::Crash))
             .map_or(has_differences, CauseKind::is_guess)
         {
