@@ -106,7 +106,7 @@ fn resolved_row(alert: &Alert) -> Row {
         cluster_cell(alert.cluster.as_ref(), &alert.cluster_name),
         Cell::badge(Tone::Quiet, severity_label(alert.finding.severity).1),
         Cell::Text(alert.finding.heading()),
-        Cell::Text(alert.finding.evidence.clone()),
+        Cell::Text(alert.finding.brief()),
         Cell::Ago(alert.started_at),
         Cell::Number { value: duration, text: format::duration(duration) },
     ];

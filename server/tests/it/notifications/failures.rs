@@ -84,12 +84,12 @@ fn inbox(smtp_server: &SharedSmtpServer, user: &str) -> Vec<String> {
     state.delivered.iter().filter(|(to, _)| to.contains(&address)).map(|(_, content)| content.clone()).collect()
 }
 
-/// Queues one alert for each evidence text.
-async fn enqueue_alerts(app: &App, evidence: &[&str]) {
+/// Queues one alert for each problem.
+async fn enqueue_alerts(app: &App, problems: &[&str]) {
     let mut alerts: Vec<Alert> = Vec::new();
-    for (id, evidence) in (1..).zip(evidence) {
+    for (id, problem) in (1..).zip(problems) {
         let mut alert = alert(id, Severity::Critical, "env=prod");
-        alert.finding.evidence = (*evidence).to_owned();
+        alert.finding.problem = (*problem).to_owned();
         alerts.push(alert);
     }
     enqueue(&app.data_dir(), &alerts, app.clock.now()).await;

@@ -28,8 +28,8 @@ impl Message {
         alert.finding.hide_keys(|_| false);
         let finding = &alert.finding;
         let (state, text) = match alert.resolved_at {
-            Some(_) => ("resolved", format!("Firing since {}: {}", alert.started_at.to_utc_text(), finding.evidence)),
-            None => (finding.severity.name(), finding.evidence.clone()),
+            Some(_) => ("resolved", format!("Firing since {}: {}", alert.started_at.to_utc_text(), finding.brief())),
+            None => (finding.severity.name(), finding.brief()),
         };
         let (object, link) = match &alert.cluster {
             Some(id) => (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}")),

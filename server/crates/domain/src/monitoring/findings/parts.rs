@@ -77,6 +77,12 @@ impl Finding {
         }
     }
 
+    /// The summary and the most relevant lines of evidence, for a message.
+    pub fn brief(&self) -> String {
+        let details: Vec<String> = self.details.iter().take(3).map(Detail::sentence).collect();
+        join([self.summary().as_str()].into_iter().chain(details.iter().map(String::as_str)))
+    }
+
     /// The number of details that a page shows without a click.
     pub fn open_details(&self) -> usize {
         let has_differences = self.details.iter().take(3).any(|line| !line.topic.is_empty());
@@ -247,7 +253,7 @@ mod tests {
     fn evidence_has_all_parts_and_the_summary_has_no_details() {
         let mut finding = member_down();
         let summary = "db2 is down. One more failure stops writes. Start it.";
-        assert_eq!(finding.summary(), summary);
+        assert_eq!((finding.summary().as_str(), &finding.brief()), (summary, &finding.evidence));
         assert_eq!(
             finding.evidence,
             format!("{summary} db1 and db2: GOGC changed (was 1, now 2) in /etc/etcd.env, 1970-01-01 00:00 UTC.")
