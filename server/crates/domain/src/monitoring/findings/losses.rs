@@ -119,7 +119,7 @@ fn tolerance_finding(tolerance: &ExpectedTolerance, observed: &ClusterObservatio
 fn volume_finding(member: &str, change: &VolumeChange) -> Finding {
     Finding::new(Code::VolumeLost, Severity::Warning, format!("{member} works, but {}.", change.evidence()))
         .with_subject(member)
-        .with_advice("Stop etcd there, move its current data to the disk, mount the disk and start etcd.")
+        .with_advice("Mount the disk as the manual shows, because the data on it is outdated.")
 }
 
 fn patroni_finding(prefix: &str, since: Timestamp) -> Finding {
