@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
+use tokio::process::Command;
 
 impl LabCluster {
     async fn of_version(version: &str, members: usize) -> Self {
@@ -24,6 +25,22 @@ impl LabCluster {
         json!({"cluster": self.id, "unfenced": Vec::from_iter(lost)})
     }
 
+    async fn recover(&self, params: Value) {
+        self.run_and_proceed("rescue_cluster", params).await;
+    }
+
+    async fn recover_by_runbook(&self, params: Value) {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text(&self.env.app.plan("rescue_cluster", params).await["runbook"])).expect("written");
+
+        // The confirmation reads from a terminal.
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"echo | script --quiet --return --command "bash $0" /dev/null"#]).arg(file.path());
+        shell.env("SSH_OPTIONS", format!("-F {}/ssh_config", self.env.lab.dir().display())).kill_on_drop(true);
+        let output = tokio::time::timeout(TIMEOUT, shell.output()).await.expect("timeout").expect("sh runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout).trim());
+    }
+
     /// The keys under `w/` in the output of a command.
     async fn keys_in(&self, host: usize, command: &str) -> BTreeSet<String> {
         let output = self.exec(host, &format!("{command} | grep -aoE 'w/[0-9]+/[0-9]+/'")).await;
@@ -31,7 +48,7 @@ impl LabCluster {
     }
 }
 
-async fn assert_acknowledged_writes_survive(version: &str) {
+async fn assert_acknowledged_writes_survive(version: &str, recover: impl AsyncFn(&LabCluster, Value)) {
     let cluster = LabCluster::of_version(version, 3).await;
     let (lab, leader) = (&cluster.env.lab, cluster.leader_index().await);
     let (survivor, down) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -39,7 +56,7 @@ async fn assert_acknowledged_writes_survive(version: &str) {
     lab.kill(cluster.host(down)).await;
 
     let endpoint = MemberEndpoint::direct(format!("http://{}:2379", cluster.host(leader).address));
-    let (client, acknowledged) = (MemberClient::connect(&endpoint).unwrap(), Mutex::new(BTreeSet::new()));
+    let (client, acknowledged) = (MemberClient::connect(&endpoint).expect("a client"), Mutex::new(BTreeSet::new()));
     let write = async |writer: usize| {
         for n in 0.. {
             let key = format!("w/{writer}/{n}/");
@@ -47,11 +64,11 @@ async fn assert_acknowledged_writes_survive(version: &str) {
             if client.call(Duration::from_secs(10), &put).await.is_err() {
                 break;
             }
-            acknowledged.lock().unwrap().insert(key);
+            acknowledged.lock().expect("a lock").insert(key);
         }
     };
     let cut_power = async {
-        until(TIMEOUT, "the writers are busy", async || acknowledged.lock().unwrap().len() > 1000).await;
+        until(TIMEOUT, "the writers are busy", async || acknowledged.lock().expect("a lock").len() > 1000).await;
         lab.kill(cluster.host(survivor)).await;
         lab.kill(cluster.host(leader)).await;
     };
@@ -59,10 +76,10 @@ async fn assert_acknowledged_writes_survive(version: &str) {
 
     lab.start(cluster.host(survivor)).await;
     let held = cluster.keys_in(survivor, "cat /var/lib/etcd/member/wal/*.wal").await;
-    cluster.run_and_proceed("rescue_cluster", cluster.recovery_from(survivor)).await;
+    recover(&cluster, cluster.recovery_from(survivor)).await;
 
     let recovered = cluster.keys_in(survivor, "etcdctl get w/ --prefix --keys-only").await;
-    let acknowledged = acknowledged.into_inner().unwrap();
+    let acknowledged = acknowledged.into_inner().expect("a lock");
     assert_eq!(Vec::from_iter(acknowledged.union(&held).filter(|key| !recovered.contains(*key))), [""; 0]);
     cluster
         .exec(
@@ -74,17 +91,22 @@ async fn assert_acknowledged_writes_survive(version: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_keeps_every_acknowledged_write_on_3_5() {
-    assert_acknowledged_writes_survive("3.5.16").await;
+    assert_acknowledged_writes_survive("3.5.16", LabCluster::recover).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_keeps_every_acknowledged_write_on_3_6() {
-    assert_acknowledged_writes_survive("3.6.17").await;
+    assert_acknowledged_writes_survive("3.6.17", LabCluster::recover).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_keeps_every_acknowledged_write_on_3_7() {
-    assert_acknowledged_writes_survive("3.7.4").await;
+    assert_acknowledged_writes_survive("3.7.4", LabCluster::recover).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_runbook_keeps_every_acknowledged_write() {
+    assert_acknowledged_writes_survive("3.6.17", LabCluster::recover_by_runbook).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
