@@ -34,7 +34,9 @@ pub(super) struct Findings {
 
 /// A list key that includes every displayed field, so that only changed findings are rendered again.
 pub(super) fn render_key(status: &FindingStatus) -> impl std::hash::Hash + use<> {
-    (status.finding.title(), status.finding.evidence.clone(), status_label(status).1, status.finding.fix.clone())
+    let finding = &status.finding;
+    let fix = (finding.fix.clone(), finding.fix_params.as_ref().map(ToString::to_string));
+    (finding.title(), finding.evidence.clone(), status_label(status).1, fix)
 }
 
 /// The advice and the dismissed findings, both collapsed; nothing if there are none.
