@@ -4,8 +4,10 @@
 # Needs: od awk cksum truncate
 
 # Each line is eight bytes. A frame has its length in the first line, and its type, 3 for a HardState, in the second.
+# A systemd unit ignores SIGPIPE, so od reads on after awk has exited. The limit covers a day of elections.
 has_only_hard_states() {
-  od -An -v -t u1 -w8 -j "$2" -- "$1" 2>/dev/null | awk '
+  od -An -t u1 -w8 -j "$2" -N 4194304 -- "$1" 2>/dev/null | awk '
+    NR == 524288 { exit 1 }
     left == 0 { size = $1 + 256 * $2 + 65536 * $3 + 16777216 * $4; if (!size) exit; left = lines = int((size + 7) / 8); next }
     left-- == lines && $2 != 3 { exit 1 }'
 }
