@@ -218,7 +218,7 @@ impl Planner {
         // An SSH connection appears open for some seconds after its host goes down, so test it with a short deadline.
         let ping = connection.run(quorate_remote::Command::new(["true"]).root().deadline(CONNECT_TIMEOUT)).await;
         ping.map_err(|error| match error.is_unreachable() {
-            true => unreachable(error.to_string()),
+            true => unreachable("its host does not respond to SSH".into()),
             false => failed_diagnosis(error.to_string()),
         })?;
         let read = probe::read(&connection, member, down, self.environment.now()).await;

@@ -42,18 +42,27 @@ fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
         finding.add_sentence(&format!("No response from {} ({error}).", silent.join(", ")));
     }
 
-    if let Some(witness) = view.following_voters().next().filter(|_| code == Code::Unreachable) {
+    let witness = view.following_voters().next().filter(|_| code == Code::Unreachable);
+    if let Some(witness) = witness {
         finding.explain(&format!("{} has a leader, so the cluster has quorum.", witness.name));
         finding.advise(&format!("{CHECK_ROUTE} the other members."));
         let mut inspected = observed.diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
         if inspected.all(|member| member.blockers().next().is_none()) {
             return Some(finding);
         }
-    } else if let Some(members) = silent_majority {
-        finding.add_sentence(&describe_silent_majority(observed, &members));
     }
     if let Some(diagnosis) = observed.diagnosis {
         finding = causes::diagnosed_outage_finding(&finding, observed, diagnosis);
+    }
+    if let Some(members) = silent_majority.filter(|_| witness.is_none()) {
+        let warning = describe_silent_majority(observed, &members);
+        // A recovery beside a majority that still works makes two clusters, so this must not be collapsed.
+        if finding.offers(OperationKind::RescueCluster) || finding.cause.is_none() {
+            finding.restate(&warning);
+        } else {
+            finding.add_sentence(&warning);
+        }
+        finding.add_sentence("Check the hosts' power, and run etcdctl endpoint health from their network.");
     }
 
     if finding.advice.is_empty() && finding.cause.is_none() {
@@ -73,11 +82,7 @@ fn describe_silent_majority(observed: &ClusterObservation<'_>, members: &[&Membe
     let zones = if zones.is_empty() { String::new() } else { format!(" (zone {})", zones.join(", ")) };
 
     let names: Vec<String> = members.iter().copied().map(member_name).collect();
-    format!(
-        "{}{zones} may be down, or cut off and still serving clients. Check the hosts' power, and run etcdctl \
-         endpoint health from their network.",
-        join_with_and(&names)
-    )
+    format!("{}{zones} may be down, or cut off and still serving clients.", join_with_and(&names))
 }
 
 fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Option<Finding> {

@@ -244,13 +244,13 @@ fn with_quorum_recovery_fix(mut finding: Finding, view: &ClusterView, voters: &[
     // The console cannot stop a member that it cannot inspect.
     if voters.len() < view.tolerance.voters || voters.iter().any(|voter| !voter.problem.is_empty()) {
         let silent: Vec<String> = view.voters().filter(|voter| voter.poll_failed()).map(member_name).collect();
-        if finding.cause.is_none_or(CauseKind::is_guess) && !silent.is_empty() {
+        if finding.cause.is_none_or(CauseKind::is_guess) && !silent.is_empty() && view.silent_majority().is_none() {
             finding.restate(&format!("No response from {}.", join_with_and(&silent)));
         }
         // One sentence, so that no summary has the offer without its condition.
         finding.advise_first(
-            "Bring the failed members back if you can, which loses nothing, and recover only if you have confirmed that the unreachable \
-             hosts are powered off and cannot be brought back.",
+            "Bring the failed members back if you can, which loses nothing, and recover only after confirming that \
+             their hosts are permanently off.",
         );
         return finding.with_fix_needing_input(Kind::RescueCluster);
     }

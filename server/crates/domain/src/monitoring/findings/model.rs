@@ -37,6 +37,7 @@ const SITUATIONS: &[Situation] = &[
     ("replacement long after a stop", |f| f.offers(OperationKind::ReplaceMember) && f.evidence.contains("Somebody")),
     ("removal of a learner", |f| f.offers(OperationKind::RemoveMember)),
     ("recovery", |f| f.offers(OperationKind::RescueCluster)),
+    ("recovery with a warning", |f| f.offers(OperationKind::RescueCluster) && f.problem.contains("or cut off")),
     ("repair of diverged data", |f| f.offers(OperationKind::RepairCorruption) && f.fix_params.is_some()),
     ("member without its volume", |f| f.code == Code::MemberDown && f.cause == Some(CauseKind::Disk)),
     ("outage without a volume", |f| f.code == Code::NoQuorum && f.cause == Some(CauseKind::Disk)),
