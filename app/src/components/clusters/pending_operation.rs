@@ -94,7 +94,7 @@ pub(crate) fn row(pending: &PendingOperation, severity: Memo<Option<Severity>>, 
     let explanation = match summary.state {
         OperationState::Waiting if summary.is_host_lock() => "No other host can be patched until the maintenance ends.",
         OperationState::Waiting if replaces_data(&summary) => {
-            "The data is ready. To roll back instead, view the operation."
+            "Check the data before you open it. To roll back instead, view the operation."
         }
         _ => summary.reason.as_str(),
     };

@@ -255,6 +255,7 @@ pub(super) fn warnings(
         record.members.len(),
         included.join(", ")
     )];
+    warnings.retain(|_| !included.is_empty());
     warnings.extend(report.membership.warnings());
     let source = params.source.as_ref();
     let option = report.options(inputs.snapshot.as_ref());

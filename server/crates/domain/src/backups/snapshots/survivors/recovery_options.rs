@@ -240,7 +240,7 @@ impl RecoveryContext<'_> {
             .chain(self.describe_unknown_data_loss())
             .collect();
         if sentences.is_empty() {
-            sentences.push("No entries known to be committed are lost.".into());
+            sentences.push("Every write in this log is kept.".into());
         }
         if data.last.map(|last| last.index) > last_valid {
             sentences.push("This WAL ends with entries that a later leader may have replaced.".into());
@@ -257,10 +257,15 @@ impl RecoveryContext<'_> {
             Some(1) => Some("1 committed entry is not in the database and is lost.".into()),
             Some(n) => Some(format!("{} are committed but not in the database, and are lost.", format_entries(n))),
         };
+        let tail = data.last.zip(data.known_commit_index()).map(|(last, commit)| last.index.0.saturating_sub(commit.0));
+        let dropped_tail = tail.filter(|count| *count > 0).map(|count| {
+            format!("This drops {} at the end of the WAL, which clients may have seen succeed.", format_entries(count))
+        });
         let mut sentences: Vec<String> = known_loss
             .into_iter()
             .chain(self.describe_missing_revisions(data, data.revision))
             .chain(self.describe_unknown_data_loss())
+            .chain(dropped_tail)
             .collect();
         if sentences.is_empty() {
             sentences.push("The database contains all entries known to be committed.".into());

@@ -138,7 +138,7 @@ fn data_loss_includes_revisions_that_the_console_observed() {
         "At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"
     ));
     assert!(loss(711).contains("at least 1 revision."), "{}", loss(711));
-    assert!(loss(710).starts_with("No entries known to be committed are lost."), "{}", loss(710));
+    assert!(loss(710).starts_with("Every write in this log is kept."), "{}", loss(710));
 }
 
 #[test]
@@ -150,9 +150,9 @@ fn data_loss_counts_missing_committed_entries() {
     let ([wal_loss, database_only_loss], [second_wal_loss, second_database_only_loss]) =
         (data_loss(&members, 0), data_loss(&members, 1));
     assert!(wal_loss.starts_with("5 entries committed on other members"), "{wal_loss}");
-    assert!(second_wal_loss.starts_with("No entries"), "{second_wal_loss}");
+    assert!(second_wal_loss.starts_with("Every write"), "{second_wal_loss}");
     assert!(database_only_loss.starts_with("15 entries are committed but not in the database"), "{database_only_loss}");
-    assert!(second_database_only_loss.starts_with("The database contains all entries"), "{second_database_only_loss}");
+    assert!(second_database_only_loss.starts_with("This drops 4 entries at the end"), "{second_database_only_loss}");
     assert_eq!((format_age(30_000).as_str(), format_age(7_200_000).as_str()), ("minute", "2 hours"));
 }
 
@@ -163,7 +163,7 @@ fn longer_wal_ranks_above_a_higher_commit_index() {
         member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
     ];
     assert_eq!(labels(&options_for(&members, &[])), ["log m1", "log m2", "database m2", "database m1"]);
-    assert!(data_loss(&members, 0)[0].starts_with("No entries known to be committed are lost."));
+    assert!(data_loss(&members, 0)[0].starts_with("Every write in this log is kept."));
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn unreadable_or_moved_data_is_reported_as_unknown_loss() {
     let unreadable = Survivor { problem: "Input/output error".into(), ..member(2, SurvivorState::Failed, None) };
     for loss in data_loss(&[member(1, SurvivorState::Running, position), unreadable], 0) {
         assert!(loss.starts_with("The data of m2 could not be read (Input/output error)"), "{loss}");
-        assert!(!loss.contains("No entries") && !loss.contains("contains all entries"), "{loss}");
+        assert!(!loss.contains("Every write") && !loss.contains("contains all entries"), "{loss}");
     }
     // A rollback may leave the data moved aside, whether or not an operation still prevents etcd from starting.
     for state in [SurvivorState::Held, SurvivorState::Stopped] {
@@ -218,6 +218,6 @@ fn an_applied_entry_is_not_reported_as_lost() {
     let loss = |applied| {
         options_for(&[member(1, SurvivorState::Running, Some((2, 42, 41, applied)))], &[]).remove(0).data_loss
     };
-    assert!(loss(42).starts_with("No entries"), "{}", loss(42));
+    assert!(loss(42).starts_with("Every write"), "{}", loss(42));
     assert_eq!(loss(41), loss(42), "an entry that is not applied yet is replayed");
 }
