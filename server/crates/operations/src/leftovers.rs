@@ -141,6 +141,7 @@ fn parse(line: &str) -> Option<FoundPath> {
         revision: None,
         has_member: flags.contains("member"),
         is_beside_member: flags.contains("beside"),
+        has_older_wals: flags.contains("nested"),
     })
 }
 
@@ -225,5 +226,9 @@ mod tests {
         assert!(!was_written_later());
         database.set_modified(now + Duration::from_secs(5)).unwrap();
         assert!(was_written_later());
+
+        fs::create_dir(directory.path().join("restored")).unwrap();
+        fs::rename(directory.path().join("db"), directory.path().join("restored/db")).unwrap();
+        assert!(!was_written_later());
     }
 }

@@ -4,10 +4,11 @@ user=$1
 shift
 
 # Data is moved or copied into a new directory with its old times. Not every file system records a creation time.
+# A rollback adds `restored`, which no client has written to.
 was_written_later() {
   created=$(stat -c %W -- "$1")
   [ "$created" -gt 0 ] 2>/dev/null || created=$(stat -c %Y -- "$1")
-  find "$1" -xdev -type f \( -name db -o -name '*.wal' \) -newermt "@$((created + 1))" | grep -q .
+  find "$1" -xdev -name restored -prune -o -type f \( -name db -o -name '*.wal' \) -newermt "@$((created + 1))" -print | grep -q .
 }
 
 report() {
@@ -17,6 +18,7 @@ report() {
   ! was_written_later "$2" || flags=$flags,written
   [ ! -d "$2/member" ] || flags=$flags,member
   [ ! -d "${2%/*}/member" ] || flags=$flags,beside
+  ! find "$2" -mindepth 1 -maxdepth 1 -name 'aside-*' | grep -q . || flags=$flags,nested
   printf '%s %s %s %s %s\n' "$1" "$(du -sB1 -- "$2" | cut -f 1)" "$(stat -c %Y -- "$2")" "$flags" "$2"
 }
 

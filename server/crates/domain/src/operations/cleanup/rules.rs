@@ -6,13 +6,14 @@ use crate::backups::snapshots::{Snapshot, SnapshotOrigin};
 use crate::clusters::ClusterRecord;
 use crate::hosts::HostSummary;
 use crate::json_u64::JsonU64;
-use crate::operations::OperationKind;
+use crate::operations::{OperationKind, Replaces};
 use crate::plural::pluralize;
 use crate::{ClusterId, HostId, OperationId, SnapshotId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const IN_USE: &str = "A member, a process or a mount uses these files.";
+const HOLDS_OLDER_DATA: &str = "It also holds the WAL of older member data on this host. Delete that data first.";
 
 /// The text that precedes an operation's token in the paths that it creates.
 const PATH_MARKERS: [(&str, Kind); 8] = [
@@ -81,6 +82,8 @@ pub struct FoundPath {
     pub has_member: bool,
     /// Its parent directory contains `member`.
     pub is_beside_member: bool,
+    /// It contains the separate WALs that earlier operations set aside.
+    pub has_older_wals: bool,
 }
 
 impl FoundPath {
@@ -121,8 +124,16 @@ impl Records {
 
     /// Whether `host` has, or once had, a member of `cluster`.
     pub fn has_used(&self, cluster: &ClusterId, host: &HostSummary) -> bool {
-        let mut own = self.footprints.iter().filter(|footprint| footprint.cluster.as_ref() == Some(cluster));
-        host.clusters.contains(cluster) || own.any(|footprint| footprint.paths.contains_key(&host.id))
+        let mut on_host = self.footprints.iter().filter(|footprint| footprint.paths.contains_key(&host.id));
+        host.clusters.contains(cluster) || on_host.any(|footprint| self.cluster_of(footprint) == Some(cluster))
+    }
+
+    /// The operation that finishes a removal has no cluster, but it has the token of the removal or recovery.
+    fn cluster_of<'a>(&'a self, footprint: &'a Footprint) -> Option<&'a ClusterId> {
+        let is_origin =
+            |other: &&Arc<Footprint>| other.token == footprint.token && other.cluster_name == footprint.cluster_name;
+        let mut origins = self.footprints.iter().filter(is_origin);
+        footprint.cluster.as_ref().or_else(|| origins.find_map(|origin| origin.cluster.as_ref()))
     }
 
     pub fn host_items(&self, host: &HostSummary, mut found: Vec<FoundPath>) -> Vec<Leftover> {
@@ -136,18 +147,20 @@ impl Records {
             (own, found) = found.into_iter().partition(|path| created.contains_key(&path.path));
             let has_data = own.iter().any(|path| path.has_member && created[&path.path] == Kind::MemberData);
             let needed = created.keys().find_map(|path| self.needed_by_operation(path));
+            let (cluster, has_older_data) = (self.cluster_of(footprint), found.iter().any(|path| path.has_member));
 
             for kind in created.values().copied().collect::<BTreeSet<Kind>>() {
                 let paths: Vec<&FoundPath> = own.iter().filter(|path| created[&path.path] == kind).collect();
                 let Some(item) = self.host_item(host, kind, &paths) else { continue };
+                let holds_older_data = has_older_data && paths.iter().any(|path| path.has_older_wals);
                 items.push(Leftover {
-                    id: item_id(footprint.cluster.as_ref(), Some(&host.id), &item.paths[0]),
-                    cluster: footprint.cluster.clone(),
+                    id: item_id(cluster, Some(&host.id), &item.paths[0]),
+                    cluster: cluster.cloned(),
                     at: footprint.at,
                     operation: Some(footprint.operation.clone()),
                     operation_title: footprint.title.clone(),
                     consequence: self.consequence(footprint, &host.id, kind, &paths).filter(|_| has_data),
-                    blocked: needed.clone().or(item.blocked),
+                    blocked: needed.clone().or(item.blocked).or(holds_older_data.then(|| HOLDS_OLDER_DATA.into())),
                     ..item
                 });
             }
@@ -177,7 +190,7 @@ impl Records {
     }
 
     fn consequence(&self, footprint: &Footprint, host: &HostId, kind: Kind, paths: &[&FoundPath]) -> Option<String> {
-        let is_managed = self.clusters.iter().any(|record| match &footprint.cluster {
+        let is_managed = self.clusters.iter().any(|record| match self.cluster_of(footprint) {
             Some(id) => record.id == *id,
             None => record.name == footprint.cluster_name,
         });
@@ -203,7 +216,7 @@ impl Records {
 
     /// Names the writes that old data of this revision has, and that its cluster lacks.
     fn lost_writes(&self, footprint: &Footprint, revision: Option<u64>) -> Option<String> {
-        let history = footprint.cluster.as_ref().and_then(|cluster| self.restores.get(cluster));
+        let history = self.cluster_of(footprint).and_then(|cluster| self.restores.get(cluster));
         let discarded =
             history.zip(revision).and_then(|(history, revision)| history.discarded_writes(&footprint.token, revision));
         let Some(count) = discarded.filter(|count| *count > 0) else {
@@ -219,7 +232,7 @@ impl Records {
         };
         let writes = format!("{} that {} discarded", pluralize(count, "revision"), footprint.label());
         Some(match self.safety_snapshots.iter().any(has_all) {
-            true => format!("Only a safety snapshot will still have the {writes}."),
+            true => format!("The {writes} survive only if you keep its safety snapshot."),
             false => format!("You may lose the last copy of {writes}."),
         })
     }
@@ -239,6 +252,13 @@ impl Records {
             self.needed_by_operation(snapshot.id.as_str())
         };
 
+        let consequence = match footprint.kind.map(OperationKind::replaces) {
+            Some(Replaces::Data) => {
+                format!("You may lose the last copy of the data from before {}.", footprint.label())
+            }
+            _ => format!("You give up a snapshot from before {}.", footprint.label()),
+        };
+
         let location = format!("Backup storage {storage}");
         Some(Leftover {
             id: item_id(snapshot.owning_cluster(), None, snapshot.id.as_str()),
@@ -246,9 +266,7 @@ impl Records {
             snapshot: Some(snapshot.id.clone()),
             operation: Some(operation.clone()),
             operation_title: footprint.title.clone(),
-            consequence: snapshot
-                .is_good()
-                .then(|| format!("You give up a snapshot from before {}.", footprint.label())),
+            consequence: snapshot.is_good().then_some(consequence),
             blocked,
             ..plain_item(Kind::SafetySnapshot, &location, &snapshot.name, snapshot.bytes.0, snapshot.at)
         })

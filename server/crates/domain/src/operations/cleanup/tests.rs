@@ -53,6 +53,7 @@ fn found(path: &str) -> FoundPath {
         revision: None,
         has_member: path == DATA,
         is_beside_member: path == DATA,
+        has_older_wals: false,
     }
 }
 
@@ -164,7 +165,7 @@ fn deletion_names_the_discarded_writes_and_whether_a_snapshot_has_them() {
     assert!(loss(&records, 1150).contains("last copy"));
 
     records.safety_snapshots.push(own);
-    assert!(loss(&records, 1150).starts_with("Only a safety snapshot will still have the 50 revisions"));
+    assert!(loss(&records, 1150).ends_with("survive only if you keep its safety snapshot."));
     assert!(loss(&records, 1151).contains("last copy"));
 }
 
@@ -209,4 +210,84 @@ fn release_cache_lists_only_downloaded_archives() {
     assert_eq!(blocked("etcd-v3.5.1-linux-amd64-ab12.tar.gz"), Some(true));
     assert_eq!(blocked("etcd-v3.5.1-linux-amd64-ef34.tar.gz"), Some(false));
     assert_eq!(blocked("etcd-v3.5.1-linux-amd64.tar.gz"), None);
+}
+
+/// Adds the operation that fences a member after the one in `records`, and returns the path of that member's WAL.
+fn add_fence(records: &mut Records, token: &str, cluster_name: &str) -> FoundPath {
+    let path = format!("/wal.aside-{token}");
+    let fence = Footprint {
+        operation: operation(2),
+        cluster: None,
+        cluster_name: cluster_name.into(),
+        token: token.into(),
+        paths: BTreeMap::from([(fixtures::host().id, BTreeMap::from([(path.clone(), MemberData)]))]),
+        ..(*records.footprints[0]).clone()
+    };
+    records.footprints.insert(0, Arc::new(fence));
+    found(&path)
+}
+
+#[test]
+fn data_of_a_fenced_member_has_the_cluster_of_its_recovery() {
+    let cluster = |token, cluster_name| {
+        let mut records = records_after(OperationKind::RescueCluster);
+        let wal = add_fence(&mut records, token, cluster_name);
+        let item = records.host_items(&fixtures::host(), vec![wal]).remove(0);
+        assert_eq!(cluster_of_item(&item.id), item.cluster);
+        item.cluster
+    };
+    assert_eq!(cluster("tok", "demo"), Some(fixtures::cluster_record().id));
+    assert_eq!([cluster("other", "demo"), cluster("tok", "other")], [None, None]);
+}
+
+#[test]
+fn directory_with_older_wals_stays_until_their_data_is_gone() {
+    let mut records = records_after(RestoreInPlace);
+    let wal = add_fence(&mut records, "later", "demo");
+    let nested = FoundPath { has_older_wals: true, ..wal.clone() };
+    let is_blocked = |paths| records.host_items(&fixtures::host(), paths)[0].blocked.is_some();
+
+    assert!(is_blocked(vec![nested.clone(), found(DATA)]));
+    assert!(!is_blocked(vec![nested, found(BACKUP)]));
+    assert!(!is_blocked(vec![wal, found(DATA)]));
+}
+
+#[test]
+fn safety_snapshot_of_a_restore_may_be_the_last_copy() {
+    let (origin, cluster) =
+        (SnapshotOrigin::Operation { operation: operation(1) }, Some(fixtures::cluster_record().id));
+    let safety = Snapshot { origin, cluster, ..fixtures::snapshot() };
+    let item = |kind| records_after(kind).snapshot_item(&safety, "local").unwrap();
+    assert!(item(RestoreInPlace).consequence.unwrap().contains("last copy"));
+
+    let item = item(OperationKind::UpgradeCluster);
+    assert!(item.consequence.unwrap().starts_with("You give up a snapshot"));
+    assert_eq!((item.snapshot, item.operation), (Some(safety.id.clone()), Some(operation(1))));
+    assert_eq!((item.operation_title.as_str(), cluster_of_item(&item.id)), ("Change", safety.cluster.clone()));
+    assert_eq!(item.cluster, safety.cluster);
+}
+
+#[test]
+fn host_belongs_to_a_cluster_that_has_or_had_a_member_on_it() {
+    let (records, cluster) = (records_after(ReplaceMember), fixtures::cluster_record().id);
+    let former = crate::hosts::HostSummary { clusters: Vec::new(), ..fixtures::host() };
+    let other = crate::hosts::HostSummary { id: HostId::from_random([7; 10]), ..former.clone() };
+    let current = crate::hosts::HostSummary { clusters: vec![cluster.clone()], ..other.clone() };
+
+    assert_eq!([&former, &other, &current].map(|host| records.has_used(&cluster, host)), [true, false, true]);
+    assert!(!records.has_used(&ClusterId::from_random([7; 10]), &former));
+    assert_eq!(Vec::from_iter(records.paths_on(&former.id)), [WAL, DATA, BACKUP]);
+}
+
+#[test]
+fn items_name_their_origin() {
+    let [data, _] = items(&records_after(RestoreInPlace), found(DATA));
+    assert_eq!((data.host, data.operation_title.as_str()), (Some(fixtures::host().id), "Change"));
+    assert!(data.consequence.unwrap().contains(&format!("“Change” ({})", operation(1))));
+
+    let records = Records { unfinished: vec![(operation(2), fixtures::host().id.to_string())], ..Records::default() };
+    let upload = FoundPath { shared_kind: Some(Temporary), ..found("/var/tmp/quorate-0") };
+    let upload = records.host_items(&fixtures::host(), vec![upload]).remove(0);
+    assert_eq!(host_of_item(&upload.id), Some(fixtures::host().id));
+    assert!(upload.blocked.unwrap().contains(operation(2).as_str()));
 }
