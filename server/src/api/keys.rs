@@ -82,7 +82,9 @@ pub async fn list_keys(
     Params(query): Params<ListKeysQuery>,
 ) -> Result<Json<KeyPage>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(Json(state.console.keys.keys_page(&permit, &query.into_key_query()?).await?))
+    let mut page = state.console.keys.keys_page(&permit, &query.into_key_query()?).await?;
+    page.note = format!("{} {}", state.console.keys.closed_note(&permit).await?, page.note).trim().to_owned();
+    Ok(Json(page))
 }
 
 /// Get the status of the key index

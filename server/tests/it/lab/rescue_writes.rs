@@ -146,6 +146,8 @@ async fn soak_keys_of_a_closed_cluster_are_read_only_and_gone_after_a_rollback()
     wait_for_only(&cluster, "restored", "current").await;
     cluster.env.app.restart().await;
     wait_for_only(&cluster, "restored", "current").await;
+    let page = cluster.env.app.get(&format!("/clusters/{}/keys", cluster.id)).await;
+    assert!(text(&page["note"]).contains("closed to clients"), "{page}");
 
     let (status, problem) =
         cluster.env.app.try_post(&format!("/clusters/{}/leases", cluster.id), json!({"ttl": 60})).await;

@@ -4,6 +4,7 @@ use super::client::KeyClient;
 use crate::context::{init_component, require_started};
 use crate::error::CoreError;
 use crate::keys::Keys;
+use crate::permit::{Permit, act};
 use quorate_domain::operations::OperationState;
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind};
 use quorate_operations::effect::ClusterTarget;
@@ -56,6 +57,13 @@ impl Keys {
         }
         let title = format!("No restored member of {} is reachable", target.name);
         Err(Problem::new(ProblemKind::Unreachable, title).with_detail(problems.join("; ")).into())
+    }
+
+    /// Marks the keys of a closed cluster for a caller that has no banner. Empty for an open cluster.
+    pub async fn closed_note(&self, permit: &Permit<act::ViewKeys>) -> Result<String, CoreError> {
+        let note =
+            |(id, _)| format!("The cluster is closed to clients. These are the read-only keys of operation {id}.");
+        Ok(self.closed_cluster(permit.cluster()?).await?.map(note).unwrap_or_default())
     }
 
     pub(super) async fn ensure_open(&self, cluster: &ClusterId) -> Result<(), CoreError> {
