@@ -85,6 +85,8 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/addresses/:member") view=Page::Changes(WizardOrOperationPage::MemberUrls) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/change/:kind/:member") view=Page::Changes(WizardOrOperationPage::Member) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/cleanup") view=Page::Changes(WizardOrOperationPage::CleanUp) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/move") view=Page::Changes(WizardOrOperationPage::MoveMembers) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/move-data") view=Page::Changes(WizardOrOperationPage::MoveData) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/shrink") view=Page::Changes(WizardOrOperationPage::Shrink) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/upgrade") view=Page::Changes(WizardOrOperationPage::Upgrade) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/downgrade") view=Page::Changes(WizardOrOperationPage::Downgrade) ssr=SsrMode::Async/>

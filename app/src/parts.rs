@@ -32,6 +32,7 @@ use crate::wizards::delete_keys::DeleteKeys;
 use crate::wizards::edit_settings::EditSettings;
 use crate::wizards::import_keys::ImportKeys;
 use crate::wizards::install_cluster::InstallCluster;
+use crate::wizards::moves::{MoveData, MoveMembers};
 use crate::wizards::replace_member::ReplaceMember;
 use crate::wizards::rescue_cluster::RescueCluster;
 use crate::wizards::restore_in_place::RestoreInPlace;
@@ -80,6 +81,8 @@ pub(crate) enum WizardOrOperationPage {
     Member,
     CleanUp,
     Shrink,
+    MoveData,
+    MoveMembers,
     Upgrade,
     Downgrade,
     Restore,
@@ -150,6 +153,8 @@ fn changes(page: WizardOrOperationPage) -> Result<AnyView, SplitLoaderError> {
         WizardOrOperationPage::MemberUrls => UpdateMemberUrls(),
         WizardOrOperationPage::Member => ChangeMember(),
         WizardOrOperationPage::CleanUp => CleanUp(),
+        WizardOrOperationPage::MoveData => MoveData(),
+        WizardOrOperationPage::MoveMembers => MoveMembers(),
         WizardOrOperationPage::Shrink => ShrinkCluster(),
         WizardOrOperationPage::Upgrade => UpgradeCluster(),
         WizardOrOperationPage::Downgrade => DowngradeCluster(),

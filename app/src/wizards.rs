@@ -13,6 +13,7 @@ pub(crate) mod edit_settings;
 mod host_options;
 pub(crate) mod import_keys;
 pub(crate) mod install_cluster;
+pub(crate) mod moves;
 mod planning;
 pub(crate) mod replace_member;
 pub(crate) mod rescue_cluster;

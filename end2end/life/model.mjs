@@ -14,6 +14,7 @@ export class Model {
   /** Everything that a restore brings back. `passwords` omits the console's user, whose login must always work. */
   data = { keys: {}, authentication: false, passwords: {} };
   settings = { quota: 2 ** 31, snapshot_count: undefined };
+  dataDir = "/var/lib/etcd";
   tls = false;
   recording = false;
   wasRestored = false;
@@ -70,6 +71,11 @@ export class Model {
   move(from, to) {
     this.members = [...this.members.filter((host) => host !== from), to];
     for (const state of this.replaced) state.keptOn = state.keptOn.filter((host) => host !== from);
+  }
+
+  moveData(directory) {
+    this.dataDir = directory;
+    for (const state of this.replaced) state.keptOn = [];
   }
 
   setAuthentication(enabled) {

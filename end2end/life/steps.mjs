@@ -21,6 +21,8 @@ export const STEPS = {
   upgrade: { times: 1, possible: (model) => model.release + 1 < VERSIONS.length, run: (life) => changeVersion(life, "upgrade_cluster", 1) },
   downgrade: { times: 1, possible: (model) => model.release > 0, run: downgrade },
   move: { times: 1, run: moveMember },
+  relocate: { times: 1, run: relocateMember },
+  disk: { times: 1, run: moveData },
   reboot: { times: 1, run: reboot },
   record: { times: 1, possible: (model) => !model.recording, weight: () => 2, run: startRecording },
   snapshot: { times: 2, run: takeSnapshot },
@@ -95,13 +97,27 @@ async function downgrade(life) {
   model.snapshots.push(model.capture({ id }));
 }
 
-async function moveMember({ cluster, model, pick }) {
-  const from = pick(model.members);
-  const to = [...cluster.hosts.keys()].find((host) => !model.members.includes(host));
+/** A member's host and a free one. */
+const chooseMove = ({ cluster, model, pick }) => [pick(model.members), [...cluster.hosts.keys()].find((host) => !model.members.includes(host))];
 
+async function moveMember(life) {
+  const { cluster, model } = life;
+  const [from, to] = chooseMove(life);
   await cluster.operate("add_member", { members: [{ host: cluster.hosts.get(to).id }] });
   await cluster.operate("remove_member", { member: await cluster.memberId(from) });
   model.move(from, to);
+}
+
+async function relocateMember(life) {
+  const { cluster, model } = life;
+  const [from, to] = chooseMove(life);
+  await cluster.operate("move_members", { members: [{ host: cluster.hosts.get(to).id }], leaving: [await cluster.memberId(from)] });
+  model.move(from, to);
+}
+
+async function moveData({ cluster, model }) {
+  model.moveData("/srv/etcd");
+  await cluster.operate("move_data", { data_dir: model.dataDir });
 }
 
 async function reboot({ cluster, model }) {
@@ -159,7 +175,7 @@ async function restoreLatestTwice(life) {
 async function recover({ cluster, model, pick }) {
   const survivors = model.members.length > 1 ? [pick(model.members)] : [];
   for (const host of model.members.filter((member) => !survivors.includes(member))) {
-    onHost(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
+    onHost(host, `systemctl stop etcd && rm -r ${model.dataDir}/member`);
   }
 
   const snapshot = pick(restorable(model));
@@ -176,7 +192,7 @@ async function loseData(life) {
   const { cluster, model } = life;
   await takeSnapshot(life);
   const source = model.snapshots.at(-1);
-  restartWithoutData(model.members, cluster.configFile);
+  restartWithoutData(model.members, cluster.configFile, model.dataDir);
   model.data = { keys: {}, authentication: false, passwords: {} };
 
   const isOffered = ({ finding }) => finding.code === "data_lost" && finding.fix;

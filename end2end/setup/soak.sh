@@ -15,7 +15,7 @@ SOAK_MODULES=(
   'upgrades=upgrade|release_lines'
   'ssh=connect|files|install_key|jobs|jump|probes|releases|shells|tunnels|trust|ssh_keys'
   'install=install|download|claims|forget|unit|read_only'
-  'membership=member|join|cleanup'
+  'membership=member|join|cleanup|moves'
 )
 SOAK_PARTS=("${SOAK_MODULES[@]%%=*}" other lives pages browser)
 

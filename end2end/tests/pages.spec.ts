@@ -18,6 +18,8 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id/addresses/:member": [`${of}/addresses/${member}`, "Change member URLs"],
     "/clusters/:id/change/:kind/:member": [`${of}/change/rolling_restart/all`, "Restart members"],
     "/clusters/:id/cleanup": [`${of}/cleanup`, "Clean up"],
+    "/clusters/:id/move": [`${of}/move`, "Move to other hosts"],
+    "/clusters/:id/move-data": [`${of}/move-data`, "Move the data"],
     "/clusters/:id/shrink": [`${of}/shrink`, "Shrink the cluster"],
     "/clusters/:id/upgrade": [`${of}/upgrade`, "Upgrade etcd"],
     "/clusters/:id/downgrade": [`${of}/downgrade`, "Downgrade etcd"],

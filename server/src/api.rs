@@ -139,6 +139,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::list_cluster_events))
         .routes(routes!(clusters::list_cluster_configurations))
         .routes(routes!(clusters::list_cluster_survivors))
+        .routes(routes!(clusters::get_cluster_move))
         .routes(routes!(clusters::list_cluster_journals))
         .routes(routes!(clusters::download_support_bundle))
         .routes(routes!(clusters::list_cluster_patroni_scopes))

@@ -1,6 +1,7 @@
 //! The list of operations: unfinished ones first, then the newest.
 
 pub(crate) mod approvals;
+mod move_status;
 pub(crate) mod operation;
 
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty};

@@ -10,6 +10,7 @@ use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::FindingStatus;
+use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::{ClusterId, HostId, OperationId, SecretId, SnapshotId};
 use serde::{Deserialize, Serialize};
 
@@ -75,6 +76,9 @@ calls! {
     /// Inspects the surviving members of a cluster without quorum. `also` is an additional snapshot to offer as a recovery
     /// option; it may belong to any cluster.
     admin fn survivors(id: ClusterId, also: Option<SnapshotId>) -> snapshots::SurvivorSummary;
+
+    /// Reads the final endpoints and the remaining clients of an unfinished move.
+    operator fn move_status(id: ClusterId) -> MoveStatus;
 
     /// Reads the peer links and zones of a cluster.
     viewer fn cluster_links(id: ClusterId) -> ClusterLinks;

@@ -32,7 +32,8 @@ pub(crate) fn ChangeMember() -> AnyView {
         request.params = params;
     }
     let options = match kind {
-        OperationKind::RenewCertificates => Some(certificate_lifetime_form(task, request.clone(), plan)),
+        OperationKind::RenewCertificates => Some(certificate_form(task, request.clone(), plan)),
+        OperationKind::RemoveMember => Some(patroni_wait_button(task, request.clone(), plan)),
         _ if kind.takes_hosts_down() => Some(reboot_options_form(task, request.clone(), plan)),
         _ => None,
     };
@@ -43,14 +44,34 @@ pub(crate) fn ChangeMember() -> AnyView {
     review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back, options)
 }
 
-/// Plans a certificate renewal again with another lifetime.
-fn certificate_lifetime_form(task: RequestTask, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
-    let days = RwSignal::new(String::new());
+/// Plans a removal again without its wait for Patroni, if it has one.
+fn patroni_wait_button(task: RequestTask, mut request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
+    request.params["skip_patroni_wait"] = json!(true);
+    let skip = Callback::new(move |()| {
+        plan.set(None);
+        request_plan(task, Ok(request.clone()), plan);
+    });
+
+    let waits = memo(move || {
+        plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == "patroni_wait"))
+    });
+    let button = move || {
+        view! { <div class="form-actions plan-options"><Button label="Plan without the wait for Patroni" on_press=skip/></div> }.boxed()
+    };
+    view! { {move || waits.get().then(button)} }.into_any()
+}
+
+/// Plans a certificate renewal again with another lifetime or other names.
+fn certificate_form(task: RequestTask, request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
+    let [days, added, removed] = [(); 3].map(|()| RwSignal::new(String::new()));
     let submit = move || {
         let (mut request, text) = (request.clone(), days.get_untracked());
         if !text.trim().is_empty() {
             // The planner refuses 0 with a message that states the valid range.
             request.params["lifetime_days"] = json!(text.trim().parse::<u32>().unwrap_or(0));
+        }
+        for (field, names) in [("add_names", added), ("remove_names", removed)] {
+            request.params[field] = names.get_untracked().replace(',', " ").split_whitespace().collect();
         }
         plan.set(None);
         request_plan(task, Ok(request), plan);
@@ -58,6 +79,8 @@ fn certificate_lifetime_form(task: RequestTask, request: PlanRequest, plan: RwSi
     view! {
         <form class="form plan-options" on:submit=prevent_default(submit)>
             <Field label="Lifetime in days" name="lifetime_days" value=days error=task.field_error("lifetime_days") placeholder="365" hint="Automatic renewals, CA rotations and address changes keep this lifetime."/>
+            <Field label="Names to add" name="add_names" mono=true value=added error=task.field_error("add_names") hint="DNS names or addresses, such as a load balancer's."/>
+            <Field label="Names to remove" name="remove_names" mono=true value=removed error=task.field_error("remove_names")/>
             <div class="form-actions"><Button label="Update the plan" submit=true busy=task.busy/></div>
         </form>
     }

@@ -18,6 +18,7 @@ use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, Health, MemberView};
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::{ClusterId, MemberId, Scope, SnapshotId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -188,6 +189,21 @@ pub async fn list_cluster_survivors(
     let params = json!({"cluster": id});
     let permit = state.console.operations.permit_run(&caller.0, OperationKind::RescueCluster.name(), &params).await?;
     Ok(Json(state.console.operations.survivors(&permit, &id, query.snapshot.as_ref()).await?))
+}
+
+/// Get the status of a move
+///
+/// Reports the final endpoints of the cluster's unfinished `move_members`, which of them already work, and the clients
+/// of the members that leave. Returns 404 if there is no such operation.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/move", tag = "clusters", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = MoveStatus)))]
+pub async fn get_cluster_move(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<MoveStatus>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.operations.move_status(&permit).await?))
 }
 
 /// List Patroni scopes

@@ -11,6 +11,7 @@ use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode};
+use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::{ClusterId, HostId, OperationId, Problem, Scope, SecretId, SnapshotId};
 
 #[async_trait]
@@ -106,6 +107,11 @@ impl Calls for RequestContext {
             .permit_run(actor, quorate_domain::operations::OperationKind::RescueCluster.name(), &params)
             .await?;
         Ok(self.console.operations.survivors(&permit, &id, also.as_ref()).await?)
+    }
+
+    async fn move_status(&self, id: ClusterId) -> Result<MoveStatus, Problem> {
+        let permit = self.authorize_in::<act::CheckHosts>(Scope::Cluster(id)).await?;
+        Ok(self.console.operations.move_status(&permit).await?)
     }
 
     async fn cluster_links(&self, id: ClusterId) -> Result<ClusterLinks, Problem> {

@@ -119,6 +119,7 @@ fn access_table() -> Vec<AccessRule> {
         row("list_cluster_events", "GET /clusters/c-none/events", Viewer),
         row("list_cluster_configurations", "GET /clusters/c-none/configurations", Operator),
         row("list_cluster_survivors", "GET /clusters/c-none/survivors", Admin),
+        row("get_cluster_move", "GET /clusters/c-none/move", Operator),
         row("list_cluster_patroni_scopes", "GET /clusters/c-none/patroni", Viewer),
         row("list_cluster_journals", "GET /clusters/c-none/journals", Operator),
         row("download_support_bundle", "GET /clusters/c-none/support-bundle", Operator),

@@ -48,6 +48,7 @@ mod member_failures;
 mod membership;
 mod minimal_hosts;
 mod mirror;
+mod moves;
 mod new_addresses;
 mod packages;
 mod patroni;

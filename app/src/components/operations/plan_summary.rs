@@ -34,6 +34,12 @@ fn kind_texts(kind: OperationKind) -> (&'static str, &'static str) {
             "The host may then go down. The cluster's other hosts cannot begin maintenance meanwhile.",
             "Select “End maintenance” when the host is back.",
         ),
+        K::MoveData => {
+            ("One member at a time stops, and starts on a copy of its data.", "Later, you can move the data back.")
+        }
+        K::MoveMembers => {
+            ("New members replace the old ones, whose data stays on their hosts.", "Later, you can move back.")
+        }
         K::MoveLeader => ("Writes pause briefly. No member restarts.", "Later, you can transfer leadership again."),
         K::PromoteMember => (
             "The learner becomes a voter and counts toward quorum.",

@@ -128,6 +128,7 @@ impl Findings {
             } else if buttons.is_empty() {
                 buttons.extend(self.inspect_button(owned.finding.code, variant));
             }
+            buttons.extend(self.move_data_link(owned.finding.code));
             buttons
         };
         let mut buttons = vec![view! { {move || steps()} }.into_any()];
@@ -185,6 +186,14 @@ impl Findings {
         (is_diagnosed && self.may(Action::CheckHosts)).then(|| {
             view! { <Button label="Inspect hosts" variant=variant busy=self.task.busy on_press=self.inspect_hosts()/> }.into_any()
         })
+    }
+
+    fn move_data_link(self, code: FindingCode) -> Option<AnyView> {
+        let is_about_disk = matches!(code, FindingCode::LowDisk | FindingCode::SlowFsync | FindingCode::SlowCommit);
+        let href = self.id.with_value(|id| crate::kinds::path(id, OperationKind::MoveData, None));
+        let can_run = self.may(OperationKind::MoveData.permission());
+        (is_about_disk && can_run)
+            .then(|| view! { <a class=ButtonVariant::Plain.class() href=href>"Move the data…"</a> }.boxed())
     }
 
     fn schedule_button(self, variant: ButtonVariant) -> AnyView {

@@ -3,6 +3,7 @@
 //! The steps shown are those of the reviewed plan, updated as they run. A failure shows its reason, the raw output and
 //! the user's options.
 
+use super::move_status::move_panel;
 use crate::clock::Clock;
 use crate::components::clusters::pending_operation::OLD_QUORUM_ADVICE;
 use crate::components::display::{Note, ProblemBox, Tone, badge, copy_text, time};
@@ -52,6 +53,14 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
             view.is_some_and(|view| view.with(|view| has_old_quorum_returned(&r.detail.summary, view)))
         })
     });
+    let waiting_move = memo(move || {
+        let cluster = run.with(|r| {
+            let summary = &r.detail.summary;
+            let waits = summary.state == OperationState::Waiting && summary.kind == OperationKind::MoveMembers.name();
+            summary.cluster.clone().filter(|_| waits)
+        });
+        cluster.filter(|_| role != Role::Viewer)
+    });
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
         {browser_tab_title(title)}
@@ -62,6 +71,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         {run.with_untracked(print_only_header)}
         {status(run)}
         {outcome_note(run, has_old_quorum)}
+        {move || waiting_move.get().map(move_panel)}
         <OperationActions run=run id=id refetch=refetch has_old_quorum=has_old_quorum/>
         <section class="panel" aria-label="Steps">{steps}</section>
     }

@@ -10,6 +10,7 @@ pub mod host_maintenance;
 pub mod install;
 pub(crate) mod kind;
 pub mod membership;
+pub mod moves;
 pub mod plan;
 pub mod planned_events;
 pub mod planning;

@@ -11,6 +11,7 @@ mod env_file;
 mod facts;
 mod inline;
 mod manifest;
+mod mounts;
 mod quadlet;
 mod read;
 mod resolve;

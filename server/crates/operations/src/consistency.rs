@@ -87,7 +87,9 @@ impl Planner {
         let call = SpaceCall::CompareSources { accept_incomplete };
         let guard = Action::from(Effect::Space { cluster: sources, call });
         let is_removal = |effect: &Effect| matches!(effect, Effect::Member { call: MemberCall::Remove(_), .. });
-        for is_guarded in [is_removal, |effect: &Effect| added_member(effect).is_some()] {
+        // A move removes members only after the copies.
+        let changes = [is_removal, |effect: &Effect| added_member(effect).is_some()];
+        for is_guarded in changes.into_iter().skip(usize::from(kind == OperationKind::MoveMembers)) {
             let mut lanes = plan.steps.iter_mut().flat_map(|step| &mut step.lanes);
             if let Some(lane) = lanes.find(|lane| lane.actions.iter().any(|action| is_guarded(&action.effect))) {
                 lane.actions.insert(0, guard.clone());
@@ -118,6 +120,13 @@ fn added_member(effect: &Effect) -> Option<&String> {
 fn sources_of(plan: &Plan) -> Option<ClusterTarget> {
     let added: Vec<&String> = plan.effects().filter_map(added_member).collect();
     let (cluster, down) = Engine::final_health_check_target(plan)?;
+    // The sources of a move do not stay.
+    let mut before_joins = plan.effects().filter_map(|effect| match effect {
+        Effect::Member { cluster, call: MemberCall::AddLearner(_), .. } => Some(cluster),
+        _ => None,
+    });
+    let cluster = before_joins.next().filter(|_| plan.kind() == Some(OperationKind::MoveMembers)).unwrap_or(cluster);
+
     let is_source = |member: &&MemberTarget| !added.contains(&&member.name) && !down.contains(&member.name);
     let members: Vec<MemberTarget> = cluster.members.iter().filter(is_source).cloned().collect();
     (!added.is_empty() && members.len() > 1).then(|| ClusterTarget { members, ..cluster.clone() })

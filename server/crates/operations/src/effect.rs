@@ -416,6 +416,12 @@ pub enum Condition {
         cluster: ClusterTarget,
         member: MemberRef,
     },
+    /// The console has seen one of these voters healthy for so long that clients have learned of it.
+    LongHealthy {
+        cluster: ClusterId,
+        members: Vec<String>,
+        seconds: u32,
+    },
     /// The member on the lane's host would come back from a restart as the same member.
     WouldRestart {
         cluster: ClusterId,

@@ -114,6 +114,7 @@ impl Engine {
         }
         if let Some(Ok(scopes)) = scopes {
             planner.add_patroni_warnings(kind, &scopes, &mut plan).await;
+            planner.add_patroni_wait(&scopes, &mut plan);
         }
         Ok(plan)
     }

@@ -346,6 +346,9 @@ impl StepExecutor {
                 let LaneLocation::Host { id, .. } = location else { return Ok(Err("not a host".into())) };
                 return Ok(self.planner.check_unused(id, paths).await);
             }
+            Condition::LongHealthy { cluster, members, seconds } => {
+                return Ok(self.planner.check_long_healthy(cluster, members, *seconds));
+            }
             Condition::StillDown { cluster, member } => return Box::pin(self.check_still_down(cluster, member)).await,
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision, snapshot } => {
@@ -417,7 +420,11 @@ impl StepExecutor {
                 || matches!(condition, Condition::Host(_)))
                 && (self.task.cancelled)().await
             {
-                return Err(OperationError::Cancelled);
+                return Err(match condition {
+                    // Only a step that has failed can be skipped.
+                    Condition::LongHealthy { .. } => OperationError::Verify("the wait was cancelled".into()),
+                    _ => OperationError::Cancelled,
+                });
             }
             // Rate-limit the output, because the reason can contain a changing number.
             if last_reason != last_reported_reason && reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {

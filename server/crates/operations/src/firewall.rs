@@ -4,6 +4,8 @@
 mod existing;
 mod rules;
 
+pub(crate) use rules::rename_ledger;
+
 use crate::context::Planner;
 use crate::effect::{Condition, Effect, LaneLocation};
 use crate::error::{CallError, PlanError};
@@ -19,8 +21,8 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::preflight::link_subject;
 use quorate_domain::names::{is_loopback, split_url};
-use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_remote::{Command, firewall};
 use rules::{Ledger, parse_source};
 use std::collections::BTreeSet;
@@ -49,6 +51,7 @@ impl Planner {
             Some(P::InstallCluster(params)) => (params.open_firewall, params.client_networks),
             Some(P::RestoreNew(params)) => (params.install.open_firewall, params.install.client_networks),
             Some(P::AddMember(params)) => (params.open_firewall, params.client_networks),
+            Some(P::MoveMembers(params)) => (params.open_firewall, params.client_networks),
             Some(P::ReplaceMember(params)) => (params.open_firewall, params.client_networks),
             Some(P::RemoveMember(_) | P::ShrinkCluster(_) | P::UninstallCluster(_)) => (false, Vec::new()),
             Some(P::FinishRemoval(_)) => return self.close_after_removal(plan).await,
@@ -57,16 +60,38 @@ impl Planner {
         let networks = parse_networks(open, &networks).map_err(|error| PlanError::field("client_networks", error))?;
         let Some(after) = final_members(plan) else { return Ok(()) };
 
-        if let Some(id) = &plan.cluster
-            && let Some(record) = self.clusters.cluster(id).await?
-        {
-            self.close_ports(plan, &record.members, &after).await;
+        let record = match &plan.cluster {
+            Some(id) => self.clusters.cluster(id).await?,
+            None => None,
+        };
+        let before = record.map(|record| record.members).unwrap_or_default();
+        if !open {
+            self.close_ports(plan, &before, &after).await;
+            return Ok(());
         }
-        if open {
-            let sites: Vec<_> = after.iter().map(|member| self.site(member)).collect();
-            let sites: Vec<Site> = join_all(sites).await.into_iter().flatten().collect();
-            open_ports(plan, &sites, &self.addresses(&after).await, networks);
-            plan.checks.extend(after.iter().filter_map(|member| unread_firewall_check(member, &sites)));
+
+        // During a move, the new members also talk to those that leave afterwards.
+        let is_move = plan.kind() == Some(OperationKind::MoveMembers);
+        let stays = |member: &ClusterMemberRecord| after.iter().any(|new| new.host == member.host);
+        let together: Vec<_> =
+            after.iter().chain(before.iter().filter(|old| is_move && !stays(old))).cloned().collect();
+        if !is_move {
+            self.close_ports(plan, &before, &after).await;
+        }
+
+        let sites: Vec<_> = together.iter().map(|member| self.site(member)).collect();
+        let sites: Vec<Site> = join_all(sites).await.into_iter().flatten().collect();
+        let addresses = self.addresses(&together).await;
+        let ledgers = open_ports(plan, &sites, &addresses, networks);
+        plan.checks.extend(together.iter().filter_map(|member| unread_firewall_check(member, &sites)));
+
+        if is_move {
+            let leaving = &addresses - &self.addresses(&after).await;
+            let lanes = ledgers.iter().map(|(site, ledger)| {
+                let work = ledger.close(|source| !stays(site.member) || leaving.contains(source));
+                Lane::new(LaneLocation::for_host(&site.host), work)
+            });
+            add_close_step(plan, lanes.collect());
         }
         Ok(())
     }
@@ -191,11 +216,17 @@ fn unread_firewall_check(member: &ClusterMemberRecord, sites: &[Site]) -> Option
     is_unread.then(|| Check::new("firewall", &member.name, Verdict::Warn, message, advice))
 }
 
-fn open_ports(plan: &mut Plan, sites: &[Site], peers: &BTreeSet<String>, mut clients: BTreeSet<String>) {
+/// Returns the rules that each site then has.
+fn open_ports<'a>(
+    plan: &mut Plan,
+    sites: &'a [Site<'a>],
+    peers: &BTreeSet<String>,
+    mut clients: BTreeSet<String>,
+) -> Vec<(&'a Site<'a>, Ledger)> {
     // A new member serves the same clients as the others.
     clients.extend(sites.iter().flat_map(|site| site.ledger.clients(ports(site.member)[1])).cloned());
 
-    let (mut lanes, mut opened) = (Vec::new(), Vec::new());
+    let (mut lanes, mut opened, mut ledgers) = (Vec::new(), Vec::new(), Vec::new());
     for site in sites.iter().filter(|site| !site.ledger.firewall.is_empty() && site.member.layout.route.is_none()) {
         let [client_port, peer_port] = ports(site.member);
         let peers = peers.iter().filter(|address| **address != site.address);
@@ -203,6 +234,7 @@ fn open_ports(plan: &mut Plan, sites: &[Site], peers: &BTreeSet<String>, mut cli
         let wanted = peers.map(|source| (peer_port, source.clone())).chain(clients).collect();
 
         let work = site.ledger.open(&wanted, &site.existing);
+        ledgers.push((site, Ledger { rules: &site.ledger.rules | &wanted, ..site.ledger.clone() }));
         plan.checks.extend(wanted.difference(&site.ledger.rules).filter_map(|rule| obstacle_check(site, rule)));
         if !work.actions.is_empty() {
             lanes.push(Lane::new(LaneLocation::for_host(&site.host), work));
@@ -212,7 +244,7 @@ fn open_ports(plan: &mut Plan, sites: &[Site], peers: &BTreeSet<String>, mut cli
         }
     }
     if lanes.is_empty() {
-        return;
+        return ledgers;
     }
 
     plan.insert_step(0, Step::new("open_firewall", "Open the etcd ports in the firewalls", lanes));
@@ -226,6 +258,7 @@ fn open_ports(plan: &mut Plan, sites: &[Site], peers: &BTreeSet<String>, mut cli
             plan.logins.push(login(host));
         }
     }
+    ledgers
 }
 
 fn obstacle_check(site: &Site, (port, source): &rules::Rule) -> Option<Check> {

@@ -13,7 +13,9 @@ pub mod finish_removal;
 pub mod import_keys;
 pub mod install_cluster;
 pub mod maintain_host;
+pub mod move_data;
 pub mod move_leader;
+pub mod move_members;
 pub mod promote_member;
 pub mod quorum_recovery;
 pub mod reboot_hosts;
@@ -70,7 +72,9 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::InstallCluster(params) => Box::pin(install_cluster::plan(planner, params)),
         P::MaintainHost(params) => Box::pin(maintain_host::plan(planner, params)),
         P::RebootHosts(params) => Box::pin(reboot_hosts::plan(planner, params)),
+        P::MoveData(params) => Box::pin(move_data::plan(planner, params)),
         P::MoveLeader(params) => Box::pin(move_leader::plan(planner, params)),
+        P::MoveMembers(params) => Box::pin(move_members::plan(planner, params)),
         P::PromoteMember(params) => Box::pin(promote_member::plan(planner, params)),
         P::ReclaimSpace(params) => Box::pin(reclaim_space::plan(planner, params)),
         P::RemoveMember(params) => Box::pin(remove_member::plan(planner, params)),

@@ -208,6 +208,7 @@ fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
         | Condition::Serves { .. }
         | Condition::NoNewerData { .. }
         | Condition::Unused { .. }
+        | Condition::LongHealthy { .. }
         | Condition::WouldRestart { .. } => None,
         Condition::Host(state) => state.cluster(),
         Condition::MembersAgree { cluster, .. }

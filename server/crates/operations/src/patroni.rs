@@ -2,6 +2,7 @@
 //! respond or requires a login.
 
 pub(crate) mod hosts;
+mod removal;
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};

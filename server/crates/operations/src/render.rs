@@ -203,6 +203,9 @@ pub fn describe_condition(condition: &Condition) -> String {
         Condition::Host(state) => state.summary(),
         Condition::NoNewerData { members } => format!("the console has seen no newer data on {}", members.join(", ")),
         Condition::Unused { paths } => format!("etcd would not open {}", paths.join(", ")),
+        Condition::LongHealthy { members, seconds, .. } => {
+            format!("{} has been healthy for {seconds} s", members.join(" or "))
+        }
         Condition::StillDown { member, .. } => format!("{} is still down", member.name),
         Condition::CanStop { member, .. } => format!("the other members keep quorum while {} is down", member.name),
     }

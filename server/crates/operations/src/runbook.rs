@@ -337,6 +337,8 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
             remote_command_from_args(login, &argv)
         }
         Condition::Host(state) => members::host_condition(login, state),
+        // A script has no record of the members' past.
+        Condition::LongHealthy { seconds, .. } => format!("sleep {seconds}"),
         Condition::StillDown { cluster, member } => {
             format!("{{ ! {}; }}", members::healthy_condition(login, cluster, |m| m.name == member.name))
         }

@@ -38,6 +38,19 @@ impl Patroni {
     }
 
     pub(super) async fn start(bin_dir: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
+        Self::start_with(bin_dir, endpoints, login, None).await
+    }
+
+    pub(super) async fn start_with_tls(bin_dir: PathBuf, endpoints: &[String], issued: &Value) -> Self {
+        Self::start_with(bin_dir, endpoints, Some(PATRONI_ETCD_LOGIN), Some(issued)).await
+    }
+
+    async fn start_with(
+        bin_dir: PathBuf,
+        endpoints: &[String],
+        login: Option<(&str, &str)>,
+        issued: Option<&Value>,
+    ) -> Self {
         let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
         let postgres_bin_dir =
             versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
@@ -53,6 +66,7 @@ impl Patroni {
         if is_root() {
             chown(patroni.dir.path(), Some(NOBODY_UID), Some(NOBODY_UID)).expect("chown");
         }
+        issued.into_iter().for_each(|issued| patroni.install_certificate(issued));
         patroni.launch(endpoints, login);
         patroni.wait_for_lock_renewal().await;
         patroni.query("create table commits ()");
@@ -88,11 +102,22 @@ impl Patroni {
         let mut patroni_process = self.patroni_process.take().expect("Patroni runs");
         run(Command::new("sh").args(["-c", &format!("kill {}", patroni_process.id())]));
         patroni_process.wait().expect("Patroni ends");
+        self.install_certificate(issued);
+        self.launch(endpoints, Some(PATRONI_ETCD_LOGIN));
+        self.assert_primary_uninterrupted().await;
+    }
+
+    fn install_certificate(&self, issued: &Value) {
         for (file, field) in [(CA_FILE, "ca"), (CERTIFICATE_FILE, "certificate"), (KEY_FILE, "key")] {
             fs::write(self.dir.path().join(file), text(&issued[field])).expect("written");
         }
-        self.launch(endpoints, Some(PATRONI_ETCD_LOGIN));
-        self.assert_primary_uninterrupted().await;
+    }
+
+    /// Works even if the configuration names no working member, unlike `patronictl`.
+    pub(super) async fn pause_through_api(&self) {
+        let request = reqwest::Client::new().patch(format!("http://127.0.0.1:{}/config", self.ports[0]));
+        assert!(request.body(r#"{"pause": true}"#).send().await.expect("a response").status().is_success());
+        until(TIMEOUT, "Patroni pauses", async || self.log().contains("PAUSE:")).await;
     }
 
     pub(super) fn signal(&self, name: &str) {

@@ -16,11 +16,13 @@ use quorate_domain::operations::OperationKind as Kind;
 /// A kind, its button's label and its description.
 type Entry = (Kind, &'static str, &'static str);
 
-const ROUTINE: [Entry; 5] = [
+const ROUTINE: [Entry; 7] = [
     (Kind::RollingRestart, "Rolling restart", "Restarts etcd on one member at a time."),
     (Kind::RebootHosts, "Reboot hosts", "Reboots one host at a time, and waits for its member to catch up."),
     (Kind::UpgradeCluster, "Upgrade etcd…", "Installs a later version on one member at a time."),
     (Kind::DowngradeCluster, "Downgrade etcd…", "Returns to an earlier version."),
+    (Kind::MoveMembers, "Move to other hosts…", "Replaces the members while the cluster serves clients."),
+    (Kind::MoveData, "Move the data…", "Copies the data or the WAL to another disk, one member at a time."),
     (Kind::ShrinkCluster, "Shrink…", "Removes several members, failed members first."),
 ];
 

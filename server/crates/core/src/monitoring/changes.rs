@@ -39,12 +39,14 @@ pub(super) fn current(mut profiles: Profiles, record: &ClusterRecord) -> Profile
 fn can_change(kind: Kind, topic: Topic) -> bool {
     match topic {
         _ if kind.takes_hosts_down() => true,
-        Topic::Kernel | Topic::Network | Topic::Names | Topic::Mounts => false,
+        Topic::Kernel | Topic::Network | Topic::Names => false,
+        Topic::Mounts => kind == Kind::MoveData,
         Topic::Firewall => matches!(
             kind,
             Kind::InstallCluster
                 | Kind::RestoreNew
                 | Kind::AddMember
+                | Kind::MoveMembers
                 | Kind::ReplaceMember
                 | Kind::RemoveMember
                 | Kind::ShrinkCluster

@@ -8,6 +8,7 @@ use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::operations::ReferencedResources;
+use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, Problem, ProblemKind, Scope, SnapshotId};
 use quorate_store::StoreError;
@@ -48,6 +49,20 @@ impl Operations {
         )
         .await?;
         Ok(self.engine()?.survivors(id, extra_snapshot).await?)
+    }
+
+    /// Reads the final endpoints and the remaining clients of the unfinished move of the permit's cluster.
+    pub async fn move_status(&self, permit: &Permit<act::CheckHosts>) -> Result<MoveStatus, CoreError> {
+        let id = permit.cluster()?;
+        for row in self.store.unfinished_operations().await? {
+            if row.cluster.as_ref() == Some(id)
+                && let Ok(plan) = quorate_operations::engine::parse_plan(&row)
+                && let Some(status) = self.engine()?.planner().move_status(&plan).await?
+            {
+                return Ok(status);
+            }
+        }
+        Err(CoreError::not_found("unfinished move of the cluster", id))
     }
 
     /// Queries the Patroni scopes that store their state in the permit's cluster.

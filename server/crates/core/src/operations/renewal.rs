@@ -65,8 +65,7 @@ impl Operations {
         if recent.iter().any(|row| row.kind == kind && now.0.abs_diff(row.started_at.0) < RENEWAL_COOLDOWN_MILLIS) {
             return Ok(());
         }
-        let params =
-            RenewParams { cluster: cluster.id.clone(), only_due: true, lifetime_days: None, token: String::new() };
+        let params = RenewParams { only_due: true, ..RenewParams::new(cluster.id.clone()) };
         let plan = self.engine()?.plan(OperationParams::RenewCertificates(params)).await?;
         if plan.steps.is_empty() {
             return Ok(());

@@ -172,7 +172,9 @@ fn manager_remedy(manager: Manager, kind: OperationKind) -> &'static str {
         (Manager::StaticPod, K::UpgradeCluster) => {
             "Run `kubeadm upgrade apply VERSION` on one control-plane node, then `kubeadm upgrade node` on the others"
         }
-        (Manager::StaticPod, K::AddMember | K::ReplaceMember) => "Run `kubeadm join --control-plane` on the new node",
+        (Manager::StaticPod, K::AddMember | K::MoveMembers | K::ReplaceMember) => {
+            "Run `kubeadm join --control-plane` on the new node"
+        }
         (Manager::StaticPod, K::RenewCertificates) => "Run `kubeadm certs renew all` on each node",
         (Manager::StaticPod, K::RotateCa) => {
             "Replace the CA in /etc/kubernetes/pki/etcd, then run `kubeadm certs renew all` on each node"
@@ -232,7 +234,7 @@ fn certificate_restriction(record: &ClusterRecord, pki: &ClusterPki, kind: Opera
     match kind {
         // Allow the operation with a warning: only the planner can check whether the new host already has a
         // certificate.
-        K::AddMember | K::ReplaceMember if (client_tls || peer_tls) && no_issuer => {
+        K::AddMember | K::MoveMembers | K::ReplaceMember if (client_tls || peer_tls) && no_issuer => {
             let reason =
                 "The console does not have the CA key, so the new member's host must already have a certificate";
             Some(Restriction { possible: true, reason: reason.into(), remedy: REMEDY_IMPORT_CA })

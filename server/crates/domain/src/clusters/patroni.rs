@@ -6,6 +6,7 @@
 
 pub mod placement;
 pub mod reboot;
+pub mod removal;
 
 use crate::etcd::version::Version;
 use serde::{Deserialize, Serialize};

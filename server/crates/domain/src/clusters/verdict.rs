@@ -56,6 +56,9 @@ pub struct MemberVerdict {
     /// Set while the member's host may be down for maintenance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<HostMaintenance>,
+    /// Since when this console has seen the member healthy. An election does not interrupt that.
+    #[serde(skip)]
+    pub healthy_since: Option<Timestamp>,
 }
 
 /// A responding member's metrics about a peer, over a recent period in which the console could not reach that peer.
@@ -112,10 +115,11 @@ impl ClusterView {
         };
         let down = |state| MemberVerdict { state, down_since: before.down_since.or(Some(now)), ..base.clone() };
         if member.is_healthy() {
-            return MemberVerdict { state: VerdictState::Working, ..base };
+            let healthy_since = before.healthy_since.or(Some(now));
+            return MemberVerdict { state: VerdictState::Working, healthy_since, ..base };
         }
         if member.reachability == Reachability::Answering {
-            return down(VerdictState::Working);
+            return MemberVerdict { healthy_since: before.healthy_since, ..down(VerdictState::Working) };
         }
         let Some(silent_since) = member.silent_since() else { return base };
 

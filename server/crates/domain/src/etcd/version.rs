@@ -66,7 +66,13 @@ impl Version {
         let issues = ISSUES.iter().filter(|(_, ranges, _)| affects(ranges));
         let issues = issues.map(|&(severity, _, text)| KnownIssue { severity, text });
         let end_of_life = (self < Self::OLDEST_MANAGED).then_some(END_OF_LIFE);
-        end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(UNKNOWN_RELEASE)).collect()
+        let unknown = if self.is_unknown_minor() { UNKNOWN_MINOR } else { UNKNOWN_RELEASE };
+        end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(unknown)).collect()
+    }
+
+    /// Whether this minor version is newer than all that the console knows.
+    pub fn is_unknown_minor(self) -> bool {
+        LATEST_RELEASES.iter().all(|known| known.major_minor() < self.major_minor())
     }
 
     /// The known issues that a defragmentation can trigger, most severe first.
@@ -235,6 +241,12 @@ const UNKNOWN_RELEASE: KnownIssue = KnownIssue {
     text: "The console has no data about this release; check etcd's changelog for known issues",
 };
 
+const UNKNOWN_MINOR: KnownIssue = KnownIssue {
+    severity: IssueSeverity::Avoid,
+    text: "The console does not know this minor version. Point-in-time recovery and undo from continuous backup stop \
+           working, and settings are not checked for removed flags. Upgrade the console",
+};
+
 const DEFRAG_CRASH_ISSUE: &str = "A crash during defragmentation can cause inconsistent revisions (fixed in 3.5.6)";
 const DEFRAG_SNAPSHOT_ISSUE: &str =
     "A member that receives a Raft snapshot during defragmentation can corrupt its data (fixed in 3.5.23 and 3.6.5)";
@@ -344,8 +356,9 @@ mod tests {
     fn latest_releases_have_no_known_issues_but_end_of_life_and_unknown_releases_are_flagged() {
         assert!(LATEST_RELEASES[1..].iter().all(|newest| newest.known_issues().is_empty()));
         assert_eq!(LATEST_RELEASES[0].known_issues(), [END_OF_LIFE]);
-        for unknown in [Version::new(3, 5, 99), Version::new(3, 8, 0), Version::new(4, 5, 1)] {
-            assert_eq!(unknown.known_issues(), [UNKNOWN_RELEASE], "{unknown}");
+        assert_eq!(Version::new(3, 5, 99).known_issues(), [UNKNOWN_RELEASE]);
+        for unknown in [Version::new(3, 8, 0), Version::new(4, 5, 1)] {
+            assert_eq!(unknown.known_issues(), [UNKNOWN_MINOR], "{unknown}");
         }
     }
 

@@ -22,6 +22,7 @@ use crate::operations::membership::{
     AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
     SettingsParams, ShrinkParams, StartParams, UninstallParams, UpdateUrlsParams,
 };
+use crate::operations::moves::{MoveDataParams, MoveMembersParams};
 use crate::operations::plan::OperationClass;
 use crate::operations::tls::{RenewParams, TlsParams};
 use crate::operations::upgrade::UpgradeParams;
@@ -216,10 +217,20 @@ kinds! {
         replaces: Nothing, disruption: HostsDown, outage: Boot, claim: Host, repairs: Nothing,
         access: None, layouts: Any, etcd: Any;
 
+    MoveData(MoveDataParams) = "move_data", "Move the data",
+        class: Dangerous, version: 1, manual: "moving#move-the-data-to-another-disk",
+        replaces: Nothing, disruption: Restarts, outage: Member, claim: Host, repairs: Nothing,
+        access: ConfigureSelected, layouts: Units, etcd: Managed;
+
     MoveLeader(MemberParams) = "move_leader", "Transfer leadership",
         class: Guarded, version: 1, manual: "membership#transfer-leadership",
         replaces: Nothing, disruption: None, outage: Transfer, claim: Member, repairs: Nothing,
         access: None, layouts: Any, etcd: Managed;
+
+    MoveMembers(MoveMembersParams) = "move_members", "Move to other hosts",
+        class: Dangerous, version: 1, manual: "moving#move-to-other-hosts",
+        replaces: Nothing, disruption: None, outage: Transfer, claim: Member, repairs: Nothing,
+        access: ConfigurePeers, layouts: Units, etcd: Managed;
 
     PromoteMember(MemberParams) = "promote_member", "Promote a learner",
         class: Guarded, version: 1, manual: "membership#add-members",
@@ -374,6 +385,7 @@ impl OperationParams {
             Self::AdoptCluster(params) => (params.host.iter().collect(), None),
             Self::InstallCluster(params) => (hosts_of(&params.members), None),
             Self::MaintainHost(params) => (vec![&params.host], None),
+            Self::MoveMembers(params) => (hosts_of(&params.members), None),
             Self::RebootHosts(params) => (params.hosts.iter().collect(), None),
             Self::ReplaceMember(params) => (vec![&params.replacement.host], None),
             Self::RestoreInPlace(params) => (Vec::new(), Some(&params.snapshot)),
@@ -397,6 +409,7 @@ impl OperationParams {
             | Self::EnableTls(_)
             | Self::FinishRemoval(_)
             | Self::ImportKeys(_)
+            | Self::MoveData(_)
             | Self::MoveLeader(_)
             | Self::PromoteMember(_)
             | Self::ReclaimSpace(_)

@@ -68,6 +68,9 @@ pub struct RemoveMemberParams {
     pub cluster: ClusterId,
     /// The member to remove.
     pub member: MemberId,
+    /// Do not wait until Patroni has learned of a member that stays.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_patroni_wait: bool,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -83,6 +86,9 @@ pub struct ShrinkParams {
     /// Number of voters to keep; 0 for the next lower odd number.
     #[serde(default)]
     pub voters: u32,
+    /// Do not wait until Patroni has learned of a member that stays.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_patroni_wait: bool,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,

@@ -37,9 +37,61 @@ pub struct RenewParams {
     /// default is 365. With `only_due`, the default is each certificate's current lifetime.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lifetime_days: Option<u32>,
+    /// DNS names and IP addresses to add to the members' certificates for clients, such as a load balancer's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub add_names: Vec<String>,
+    /// Names and addresses to remove from them. Those in a member's URLs cannot be removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remove_names: Vec<String>,
     /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
+}
+
+const MAX_CHANGED_NAMES: usize = 50;
+
+impl RenewParams {
+    /// Renews every certificate, with the default lifetime and the same names.
+    pub fn new(cluster: ClusterId) -> Self {
+        let (add_names, remove_names) = (Vec::new(), Vec::new());
+        Self { cluster, only_due: false, lifetime_days: None, add_names, remove_names, token: String::new() }
+    }
+
+    /// Returns the first invalid field with its error.
+    pub fn check_names(&self) -> Result<(), (&'static str, String)> {
+        for (field, names) in [("add_names", &self.add_names), ("remove_names", &self.remove_names)] {
+            if names.len() > MAX_CHANGED_NAMES {
+                return Err((field, format!("Enter at most {MAX_CHANGED_NAMES} names")));
+            }
+            for name in names {
+                let checked = crate::names::check_address(name.strip_prefix("*.").unwrap_or(name));
+                checked.map_err(|error| (field, format!("{name}: {error}")))?;
+            }
+        }
+        match self.add_names.iter().find(|name| self.removes(name)) {
+            Some(name) => Err(("remove_names", format!("{name} is also to be added"))),
+            None => Ok(()),
+        }
+    }
+
+    pub fn removes(&self, name: &str) -> bool {
+        self.remove_names.iter().any(|removed| is_same_name(removed, name))
+    }
+
+    /// The names of the certificate that replaces one with `current`.
+    pub fn names_after(&self, current: &[String]) -> Vec<String> {
+        let mut names: Vec<String> = current.iter().filter(|name| !self.removes(name)).cloned().collect();
+        for added in &self.add_names {
+            if !names.iter().any(|name| is_same_name(name, added)) {
+                names.push(added.clone());
+            }
+        }
+        names
+    }
+}
+
+fn is_same_name(a: &str, b: &str) -> bool {
+    a.eq_ignore_ascii_case(b) || a.parse::<std::net::IpAddr>().is_ok_and(|address| b.parse() == Ok(address))
 }
 
 /// Whether automatic renewal replaces `certificate` now. A certificate that expires together with `ca` is not renewed,
@@ -93,6 +145,22 @@ pub fn needs_rsa_key(cipher_suites: Option<&str>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_are_added_once_and_removed_in_any_spelling() {
+        let names = |text: &str| Vec::from_iter(text.split_whitespace().map(String::from));
+        let params = |add, remove| RenewParams {
+            add_names: names(add),
+            remove_names: names(remove),
+            ..RenewParams::new(ClusterId::from_random([1; 10]))
+        };
+        let change = params("*.lb.example DB1 *.lb.example", "OLD fd00:0::1");
+        assert_eq!(change.check_names(), Ok(()));
+        assert_eq!(change.names_after(&names("db1 old fd00::1")), names("db1 *.lb.example"));
+
+        assert_eq!(params("https://lb", "").check_names().unwrap_err().0, "add_names");
+        assert_eq!(params("lb", "LB").check_names().unwrap_err().0, "remove_names");
+    }
 
     #[test]
     fn host_rejects_new_certificates_if_its_clock_is_outside_their_validity_period() {

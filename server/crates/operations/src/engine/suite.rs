@@ -268,6 +268,8 @@ fn plans() -> Vec<Plan> {
         import_keys::tests::sample_plan(),
         install_cluster::tests::sample_plan(),
         install_cluster::tests::packaged_plan(),
+        crate::kinds::move_data::tests::sample_plan(),
+        crate::kinds::move_members::tests::sample_plan(),
         move_leader::tests::sample_plan(),
         promote_member::tests::sample_plan(),
         remove_member::tests::sample_plan(),

@@ -17,8 +17,15 @@ pub(super) fn parse_source(text: &str) -> Option<String> {
     Some(if is_address { network.addr().to_string() } else { network.to_string() })
 }
 
+/// Keeps a member's ledger and its copies when its data directory changes.
+pub(crate) fn rename_ledger(old_data_dir: &str, new_data_dir: &str) -> Action {
+    let script = r#"for old in "$1" "$1"@*; do [ ! -d "$old" ] || mv -T -- "$old" "$2${old#"$1"}" || exit; done"#;
+    let [old, new] = [old_data_dir, new_data_dir].map(|directory| Ledger::new(directory).directory);
+    Run::new(["/bin/sh", "-c", script, "ledger", &old, &new]).into()
+}
+
 /// The rules that the console has added for one member.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Ledger {
     pub directory: String,
     /// `ufw`, or `firewalld` and a zone; empty if there is no firewall.

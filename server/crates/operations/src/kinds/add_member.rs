@@ -29,6 +29,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
         allow_selinux_enforcing: params.allow_selinux_enforcing,
         token: &params.token,
         leaving: &[],
+        retiring: &[],
     };
     let joining = join::inspect_hosts(planner, &context, request).await?;
     build_plan(&context, &params, &joining)

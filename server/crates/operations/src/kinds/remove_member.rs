@@ -10,19 +10,12 @@ use crate::restoring::settings::wal_dir;
 use crate::shell::command_line;
 use crate::steps::ReversibleActions;
 use crate::steps::retire::Retirement;
-use futures::future::join_all;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::quorum::{MembershipChange, Roster, Tolerance};
-use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RemoveMemberParams;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::plural::pluralize;
-use quorate_remote::Command;
-use std::collections::{BTreeMap, HashSet};
-use std::net::SocketAddr;
-use std::time::Duration;
 
 const KIND: OperationKind = OperationKind::RemoveMember;
 
@@ -30,7 +23,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RemoveMemberParams) -> R
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
     let clients = match context.find_member("member", params.member)? {
-        Some(member) => client_warnings(&context, &[member]).await,
+        Some(member) => membership::client_warnings(&context, &[member]).await,
         None => Vec::new(),
     };
     build_plan(&context, &params, &clients)
@@ -190,7 +183,7 @@ fn host_cleanup(context: &PlanningContext, member: &ClusterMember, token: &str) 
     })
 }
 
-fn manual_cleanup_check(member: &ClusterMember) -> Option<Check> {
+pub(super) fn manual_cleanup_check(member: &ClusterMember) -> Option<Check> {
     let removal_note = "The member is still removed from the cluster";
     let (reason, advice) =
         match (&member.host_access, member.record.as_ref().map(ClusterMemberRecord::check_can_retire)) {
@@ -224,69 +217,16 @@ fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[St
     warnings
 }
 
-pub(super) async fn client_warnings(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<String> {
-    let connections = join_all(leaving.iter().map(|member| connected_clients(context, member))).await;
-    let warning = |(member, clients): (&&ClusterMember, Vec<String>)| {
-        (!clients.is_empty())
-            .then(|| format!("Clients currently connected to {}: {}", member.name(), clients.join(", ")))
-    };
-    leaving.iter().zip(connections).filter_map(warning).collect()
-}
-
-/// The connections to a member's client port from non-members, as `address (2 connections)`.
-async fn connected_clients(context: &PlanningContext, member: &ClusterMember) -> Vec<String> {
-    let Some(host) = &member.connection else { return Vec::new() };
-    let Ok((_, port)) = split_url(&member.member_ref().client_url) else { return Vec::new() };
-    let filter = format!("( sport = :{port} )");
-    let ss = Command::new(["ss", "-Htn", "state", "established", &filter]).root().deadline(Duration::from_secs(10));
-    let output = match host.run_ok(ss).await {
-        Ok(output) => output,
-        Err(error) => return vec![format!("unknown ({error})")],
-    };
-    let member_addresses: Vec<String> =
-        context.members.iter().filter_map(|s| Some(split_url(&s.member_ref().peer_url).ok()?.0)).collect();
-    parse_connections(&output.text(), &member_addresses, &quorate_etcd::own_sockets())
-}
-
-/// Parses `ss -Htn`: receive queue, send queue, local address and port, peer address and port.
-fn parse_connections(text: &str, members: &[String], own: &HashSet<SocketAddr>) -> Vec<String> {
-    let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-    for line in text.lines() {
-        let peer = line.split_whitespace().nth(3).and_then(|end| end.rsplit_once(':'));
-        let Some((address, port)) = peer else { continue };
-        let address = address.trim_matches(['[', ']']).trim_start_matches("::ffff:");
-        let is_console =
-            own.iter().any(|socket| Ok(socket.port()) == port.parse() && Ok(socket.ip()) == address.parse());
-        if !is_console && !members.iter().any(|m| m == address) && address != "127.0.0.1" && address != "::1" {
-            *count.entry(address).or_default() += 1;
-        }
-    }
-    count.into_iter().map(|(address, n)| format!("{address} ({})", pluralize(n as u64, "connection"))).collect()
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    #[test]
-    fn client_connections_are_counted_by_address_excluding_members_loopback_and_the_console() {
-        let text = "0 0 10.77.0.12:2379 10.77.0.1:40112\n\
-                    0 0 10.77.0.12:2379 10.77.0.1:40114\n\
-                    0 0 10.77.0.12:2379 10.77.0.1:40116\n\
-                    0 0 [::ffff:10.77.0.12]:2379 [::ffff:10.1.1.9]:50000\n\
-                    0 0 10.77.0.12:2379 10.77.0.11:1\n\
-                    0 0 127.0.0.1:2379 127.0.0.1:2\n";
-        assert_eq!(
-            parse_connections(text, &["10.77.0.11".into()], &["10.77.0.1:40116".parse().unwrap()].into()),
-            ["10.1.1.9 (1 connection)", "10.77.0.1 (2 connections)"]
-        );
-    }
-
     fn plan_for(context: &PlanningContext, id: u64) -> Plan {
         let params = RemoveMemberParams {
             cluster: context.record.id.clone(),
             member: MemberId(id),
+            skip_patroni_wait: false,
             token: "20261125-ab12cd34".into(),
         };
         build_plan(context, &params, &["Connected to it: 10.1.1.9 (2)".into()]).expect("a plan")

@@ -40,6 +40,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     if params.lifetime_days.is_some_and(|days| !(1..=MAX_LIFETIME_DAYS).contains(&days)) {
         return Err(PlanError::field("lifetime_days", format!("Enter 1 to {MAX_LIFETIME_DAYS} days")));
     }
+    params.check_names().map_err(|(field, error)| PlanError::field(field, error))?;
     let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
     plan.checks.retain(|check| check.is(CheckKind::MembersConfirmed));
@@ -58,13 +59,18 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         plan.checks.extend(auto_tls_checks(node));
         let mut work = ReversibleActions::default();
         for pair in node.files.pairs.iter().filter(|pair| should_renew(&pair.info)) {
-            match issuer(survey, node, pair) {
-                Ok(issuer) => {
+            match with_requested_names(node, pair, params)
+                .and_then(|new| Ok((issuer(survey, node, &new, params)?, new)))
+            {
+                Ok((issuer, new)) => {
+                    if new.info.names != pair.info.names {
+                        plan.notes.push(format!("{} will be valid for {}.", node.name(), new.info.names.join(", ")));
+                    }
                     // An automatic renewal keeps the lifetime that a user chose.
                     let days =
                         params.lifetime_days.or(node.files.lifetime_days_to_preserve(pair).filter(|_| params.only_due));
                     plan.warnings.extend(lifetime_change_warning(survey, node, pair, &issuer, days));
-                    work = work.then(replace_key_pair(node, pair, issuer, days, &params.token));
+                    work = work.then(replace_key_pair(node, &new, issuer, days, &params.token));
                 }
                 Err(check) => failed_checks.push(check),
             }
@@ -81,10 +87,11 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         }
     }
     // If any certificate can be renewed, those that cannot be renewed only get warnings: they may come from another CA,
-    // or be uploaded one at a time.
+    // or be uploaded one at a time. But a load balancer's name must work on every member.
+    let changes_names = !params.add_names.is_empty() || !params.remove_names.is_empty();
     for failed_check in failed_checks
         .iter_mut()
-        .filter(|failed_check| !failed_check.is(CheckKind::UploadedCertificate) && !lanes.is_empty())
+        .filter(|failed_check| !failed_check.is(CheckKind::UploadedCertificate) && !lanes.is_empty() && !changes_names)
     {
         failed_check.verdict = Verdict::Warn;
     }
@@ -218,8 +225,30 @@ fn members_staying_down(survey: &TlsSurvey, down_until_renewed: &[String]) -> Ve
         .collect()
 }
 
+/// `pair` with the names of its replacement. Only a certificate for clients changes its names.
+fn with_requested_names(node: &Node, pair: &KeyPairFiles, params: &RenewParams) -> Result<KeyPairFiles, Check> {
+    let mut new = pair.clone();
+    if pair.sides.contains(&TlsSide::Client) && !pair.info.names.is_empty() {
+        new.info.names = params.names_after(&pair.info.names);
+    }
+
+    // etcd's gateway connects to its own listeners.
+    let settings = ["advertise-client-urls", "listen-client-urls"].into_iter().filter_map(|name| node.config.get(name));
+    let urls = settings
+        .flat_map(|urls| urls.split(','))
+        .chain([node.member.client_url.as_str(), node.member.peer_url.as_str()]);
+    let mut hosts = urls.filter_map(|url| Some(split_url(url.trim()).ok()?.0));
+    match hosts.find(|host| quorate_pki::covers(&pair.info, host) && !quorate_pki::covers(&new.info, host)) {
+        Some(host) => {
+            let message = format!("the member's URLs need the name {host}");
+            Err(Check::new("certificate", node.name(), Verdict::Fail, message, "Keep this name"))
+        }
+        None => Ok(new),
+    }
+}
+
 /// The source of a replacement certificate that every verifier of `pair` accepts.
-fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer, Check> {
+fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles, params: &RenewParams) -> Result<Issuer, Check> {
     let failed = |message: String, advice: &str| Check::new("certificate", node.name(), Verdict::Fail, message, advice);
     if let Some(file) = node.expired_ca_file(survey.now) {
         let advice = "A renewal cannot outlast the CA. Rotate the CA instead (rotate_ca)";
@@ -236,6 +265,7 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer
         names.extend(split_url(url).ok().map(|(host, _)| host));
         verifiers.trust.extend(trust);
     }
+    names.extend(params.add_names.iter().filter(|name| pair.info.names.contains(name)).cloned());
     let uploaded = survey.pki.supplied.get(node.name());
     let issuer =
         certificates::issuer(&survey.pki, node.name(), &names, &verifiers, node.config.needs_rsa_key(), survey.now);
@@ -298,6 +328,8 @@ pub(crate) mod tests {
 
     fn plan_for(survey: &TlsSurvey, only_due: bool) -> Plan {
         let params = RenewParams {
+            add_names: Vec::new(),
+            remove_names: Vec::new(),
             cluster: survey.context.record.id.clone(),
             only_due,
             lifetime_days: None,
@@ -358,7 +390,7 @@ pub(crate) mod tests {
     fn cluster_that_is_down_because_of_unusable_certificates_can_be_renewed() {
         let survey = unreachable_after_years(0);
         let cluster = survey.context.record.id.clone();
-        let params = RenewParams { cluster, only_due: false, lifetime_days: None, token: "tok".into() };
+        let params = RenewParams { token: "tok".into(), ..RenewParams::new(cluster) };
 
         let plan = build_plan(&survey, &params, &["lab1".into(), "lab2".into()]).unwrap();
         assert_eq!((failure_text(&plan).as_str(), keys(&plan).as_str()), ("", "console members verify"));
@@ -396,7 +428,7 @@ pub(crate) mod tests {
         let survey = survey_with_tls();
         let plan = |lifetime_days| {
             let cluster = survey.context.record.id.clone();
-            build_plan(&survey, &RenewParams { cluster, only_due: false, lifetime_days, token: "tok".into() }, &[])
+            build_plan(&survey, &RenewParams { lifetime_days, token: "tok".into(), ..RenewParams::new(cluster) }, &[])
         };
         let warnings = |days| plan(days).expect("a plan").warnings.join("\n");
         assert!(!warnings(None).contains("lifetime"));

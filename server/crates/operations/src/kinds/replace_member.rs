@@ -43,6 +43,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
         allow_selinux_enforcing: params.allow_selinux_enforcing,
         token: &params.token,
         leaving: &leaving,
+        retiring: &[],
     };
     let joining = join::inspect_hosts(planner, &context, request).await?;
     params.replacement = members.remove(0);

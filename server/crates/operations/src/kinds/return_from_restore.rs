@@ -186,6 +186,10 @@ fn host_check(member_host: &MemberHost, saved: &PreRestoreState) -> Check {
         (Err(reason), _) => Check::new("contact", name, Verdict::Fail, reason, advice),
         (Ok(inspection), _) if !inspection.has_moved_aside_data => missing("data"),
         (Ok(_), None) => missing("configuration"),
+        // The old data would start without its WAL.
+        (Ok(inspection), Some(saved)) if saved.get("wal-dir") != inspection.config.get("wal-dir") => {
+            Check::new("kept", name, Verdict::Fail, "the WAL has moved since the restore", USE_SNAPSHOT_ADVICE)
+        }
         // The old data and listeners would not match the URLs in the inventory, for example after TLS was enabled.
         (Ok(inspection), Some(saved))
             if URL_SETTINGS.iter().any(|key| saved.get(key) != inspection.config.get(key)) =>

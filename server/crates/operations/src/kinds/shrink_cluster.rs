@@ -4,7 +4,7 @@
 use super::remove_member;
 use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::{ClusterMember, PlanningContext};
+use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::Plan;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::ShrinkParams;
@@ -16,7 +16,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ShrinkParams) -> Result<
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
     let leaving = members_to_remove(&context, &mut params)?;
-    let clients = remove_member::client_warnings(&context, &leaving).await;
+    let clients = membership::client_warnings(&context, &leaving).await;
     build_plan(&context, &params, &leaving, &clients)
 }
 
@@ -67,7 +67,12 @@ pub(crate) mod tests {
     use crate::membership::sample;
 
     fn plan_for(context: &PlanningContext, voters: u32) -> Result<Plan, PlanError> {
-        let mut params = ShrinkParams { cluster: context.record.id.clone(), voters, token: "20261125-ab12cd34".into() };
+        let mut params = ShrinkParams {
+            cluster: context.record.id.clone(),
+            voters,
+            skip_patroni_wait: false,
+            token: "20261125-ab12cd34".into(),
+        };
         let leaving = members_to_remove(context, &mut params)?;
         build_plan(context, &params, &leaving, &[])
     }

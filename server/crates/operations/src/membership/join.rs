@@ -7,6 +7,7 @@ mod disk_space;
 mod former;
 mod identity;
 mod inspect;
+mod mounts;
 mod neighbors;
 mod rejoin;
 mod template;
@@ -44,6 +45,8 @@ pub(crate) struct JoinRequest<'a> {
     pub token: &'a str,
     /// The members that are removed first. Their hosts are free afterwards.
     pub leaving: &'a [&'a ClusterMember],
+    /// The members that are removed after the new ones have joined.
+    pub retiring: &'a [MemberId],
 }
 
 pub(crate) struct JoinPlan {
@@ -52,6 +55,9 @@ pub(crate) struct JoinPlan {
     survey: Survey,
     release: ResolvedRelease,
     leaving_ids: Vec<MemberId>,
+    retiring_ids: Vec<MemberId>,
+    /// The mounts that the template requires and that exist on each of `hosts`.
+    mounts: Vec<Vec<String>>,
     /// The new members, in the order of `hosts`. Empty if no existing member can serve as the template.
     new_members: Vec<NewMember>,
     /// Members that join with their own manifest, container or unit, instead of `new_members`.
@@ -99,6 +105,8 @@ impl JoinPlan {
             survey: Survey::default(),
             release: ResolvedRelease::default(),
             leaving_ids: request.leaving.iter().map(|member| member.listed.id).collect(),
+            retiring_ids: request.retiring.to_vec(),
+            mounts: Vec::new(),
             new_members: Vec::new(),
             returning: Vec::new(),
             former: Vec::new(),
@@ -118,15 +126,17 @@ impl JoinPlan {
         let peer =
             |translation: &MemberTranslation| (translation.to.name.clone(), translation.advertised(&template.peer_url));
         let peers: Vec<(String, String)> = translations.iter().map(peer).collect();
-        let final_initial_cluster = initial_cluster(context, &self.leaving_ids, &peers);
+        let final_initial_cluster =
+            initial_cluster(context, &[&self.leaving_ids[..], &self.retiring_ids[..]].concat(), &peers);
         let mut blueprints = Vec::new();
         for (i, (translation, installed)) in translations.into_iter().zip(installed).enumerate() {
+            let mounts = self.mounts.get(i).cloned().unwrap_or_default();
+            let config_with = |members: &str| template.config_for(&translation, members)?.requiring_only(&mounts);
             // etcd refuses a first start unless initial-cluster lists exactly the current members.
-            let config =
-                template.config_for(&translation, &initial_cluster(context, &self.leaving_ids, &peers[..=i]))?;
+            let config = config_with(&initial_cluster(context, &self.leaving_ids, &peers[..=i]))?;
             let unit = template.unit_source(installed, self.params.source == BinarySource::Package);
             let files = template.files_for(&config, unit);
-            let final_files = template.files_for(&template.config_for(&translation, &final_initial_cluster)?, unit);
+            let final_files = template.files_for(&config_with(&final_initial_cluster)?, unit);
             let blueprint = template.blueprint(&translation, &files, &template.required_files());
             let (name, peer_url) = peers[i].clone();
             let client_url = client_url(&template.client_urls_for(&translation), std::slice::from_ref(&peer_url), None);
@@ -157,7 +167,7 @@ impl JoinPlan {
         &self.hosts
     }
 
-    fn first_joining_records(&self, count: usize) -> impl Iterator<Item = &ClusterMemberRecord> {
+    pub fn first_joining_records(&self, count: usize) -> impl Iterator<Item = &ClusterMemberRecord> {
         let returning = self.returning.iter().map(|member| &member.record);
         self.new_members.iter().map(|new| &new.record).chain(returning).take(count)
     }
@@ -252,8 +262,9 @@ impl JoinPlan {
             // No rollback is needed, because the rollback of `write_files` restores these files.
             member_host.lane(ReversibleActions { actions, undo: Vec::new() })
         };
-        let lanes: Vec<Lane> =
-            provision.hosts.iter().take(self.new_members.len().saturating_sub(1)).map(lane).collect();
+        // The last member starts with the final list, unless others retire.
+        let count = self.new_members.len().saturating_sub(usize::from(self.retiring_ids.is_empty()));
+        let lanes: Vec<Lane> = provision.hosts.iter().take(count).map(lane).collect();
         (!lanes.is_empty()).then(|| Step::new("later_members", "Update initial-cluster on the new members", lanes))
     }
 

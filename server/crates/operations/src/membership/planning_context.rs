@@ -141,6 +141,29 @@ impl PlanningContext {
         Ok(Self { record, members, roster, observation, removed_externally })
     }
 
+    /// Describes the cluster after these members have joined as voters, so that a plan can go on from there. They have
+    /// no IDs yet, and no configuration that could be read.
+    pub fn assume_joined(&mut self, records: Vec<ClusterMemberRecord>) {
+        for (record, id) in records.into_iter().zip((0..u64::MAX).rev().map(MemberId)) {
+            let (peer_urls, client_urls) = (vec![record.peer_url.clone()], vec![record.client_url.clone()]);
+            let listed = ListedMember { id, name: record.name.clone(), peer_urls, client_urls, is_learner: false };
+            let state = MemberState { id, name: record.name.clone(), role: MemberRole::Voter, healthy: true };
+            self.roster.members.push(state.clone());
+            self.record.members.push(record.clone());
+
+            let (record, config) = (Some(record), Err("the member does not exist yet".into()));
+            self.members.push(ClusterMember {
+                listed,
+                state,
+                record,
+                host: None,
+                host_access: Ok(()),
+                connection: None,
+                config,
+            });
+        }
+    }
+
     pub fn remaining(&self, without: &[MemberId]) -> impl Iterator<Item = &ClusterMember> {
         self.members.iter().filter(move |member| !without.contains(&member.listed.id))
     }

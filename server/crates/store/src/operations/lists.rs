@@ -164,7 +164,7 @@ impl Store {
     pub async fn member_removal_plans(&self, cluster: &ClusterId, after: Timestamp) -> Result<Vec<String>> {
         let query = sqlx::query(
             "SELECT plan_json FROM operations WHERE cluster = ? AND (kind = 'rescue_cluster'
-                 OR (kind IN ('remove_member', 'replace_member', 'shrink_cluster') AND updated_at > ?))
+                 OR (kind IN ('move_members', 'remove_member', 'replace_member', 'shrink_cluster') AND updated_at > ?))
                  AND state IN ('done', 'handed_over') ORDER BY seq DESC",
         );
         let rows = self.reader().all(query.bind(cluster.as_str()).bind(after.0), READ_ACTION).await?;

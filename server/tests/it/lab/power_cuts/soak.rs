@@ -26,6 +26,8 @@ const CONFIGURATION: &[OperationKind] = &[
     RotateSshKey,
 ];
 const RELEASES: &[OperationKind] = &[InstallCluster, UpgradeCluster, DowngradeCluster];
+const MOVES: &[OperationKind] =
+    &[InstallCluster, ShrinkCluster, MoveMembers, MoveData, RestoreInPlace, ReturnFromRestore];
 const TLS: &[OperationKind] = &[InstallCluster, EnableTls, RenewCertificates, RotateCa];
 const RECOVERY: &[OperationKind] =
     &[InstallCluster, RestoreInPlace, ReturnFromRestore, RepairCorruption, RescueCluster, FinishRemoval];
@@ -78,9 +80,11 @@ impl Scenario {
             }
 
             // No other kind deletes member data.
-            if [UninstallCluster, RestoreInPlace, RescueCluster, FinishRemoval, RemoveMember].contains(&kind) {
+            if [UninstallCluster, RestoreInPlace, RescueCluster, FinishRemoval, RemoveMember, MoveData].contains(&kind)
+            {
                 let last = scenario.hosts.len() - 1;
-                scenario.cluster.exec(last, "grep -qar original /var/lib/etcd/aside-*/member").await;
+                let directory = if kinds == MOVES && kind != MoveData { "/srv/etcd" } else { "/var/lib/etcd" };
+                scenario.cluster.exec(last, &format!("grep -qar original {directory}/aside-*/member")).await;
             }
         }
         scenario
@@ -102,6 +106,14 @@ impl Scenario {
             AddMember => params = cluster.add_member_params(2),
             RemoveMember => params["member"] = json!(last_member().await),
             ShrinkCluster => params["voters"] = json!(1),
+            MoveData => params["data_dir"] = json!("/srv/etcd"),
+            MoveMembers => {
+                // The cluster has shrunk to its leader, which can be on any host.
+                if cluster.leader_index().await == 2 {
+                    cluster.run_and_proceed(kind.name(), cluster.add_member_params(0)).await;
+                }
+                params = cluster.add_member_params(2);
+            }
             EditSettings => params["settings"] = json!({"quota": "4294967296"}),
             UpgradeCluster => params["version"] = json!(ETCD_3_6),
             DowngradeCluster => params["version"] = json!(ETCD_3_5),
@@ -199,7 +211,7 @@ impl Scenario {
 
 #[test]
 fn every_kind_that_changes_a_host_has_a_scenario() {
-    let listed = [MEMBERSHIP, CONFIGURATION, RELEASES, TLS, RECOVERY, NO_HOST_CHANGES].concat();
+    let listed = [MEMBERSHIP, CONFIGURATION, MOVES, RELEASES, TLS, RECOVERY, NO_HOST_CHANGES].concat();
     let missing: Vec<_> = OperationKind::ALL.iter().filter(|kind| !listed.contains(kind)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
@@ -207,6 +219,11 @@ fn every_kind_that_changes_a_host_has_a_scenario() {
 #[tokio::test(flavor = "multi_thread")]
 async fn membership_changes_survive_power_cuts() {
     Scenario::run(MEMBERSHIP).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moves_survive_power_cuts() {
+    Scenario::run(MOVES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -103,7 +103,7 @@ fn responding_member_is_down_from_the_first_poll_without_a_leader() {
     let members = judged(&judged(&view, 5, &[], &nothing), 9, &[], &nothing).members;
 
     let working = MemberVerdict { state: Working, ..MemberVerdict::default() };
-    assert_eq!(members[0].verdict, working);
+    assert_eq!(members[0].verdict, MemberVerdict { healthy_since: Some(Timestamp(5)), ..working.clone() });
     assert_eq!(members[1].verdict, MemberVerdict { down_since: Some(Timestamp(5)), ..working });
     assert_eq!(members[4].verdict, MemberVerdict::default());
 }

@@ -32,7 +32,12 @@ pub(super) fn repair(view: &ClusterView, members: Vec<MemberId>) -> Params {
 }
 
 pub(super) fn remove(view: &ClusterView, member: MemberId) -> Params {
-    Params::RemoveMember(RemoveMemberParams { cluster: view.id.clone(), member, token: String::new() })
+    Params::RemoveMember(RemoveMemberParams {
+        cluster: view.id.clone(),
+        member,
+        skip_patroni_wait: false,
+        token: String::new(),
+    })
 }
 
 pub(super) fn replace(view: &ClusterView, member: MemberId, replacement: InstallMember) -> Params {
@@ -102,12 +107,7 @@ pub(super) fn defragment(view: &ClusterView, members: Vec<MemberId>) -> Params {
 }
 
 pub(super) fn renew_certificates(view: &ClusterView) -> Params {
-    Params::RenewCertificates(RenewParams {
-        cluster: view.id.clone(),
-        only_due: false,
-        lifetime_days: None,
-        token: String::new(),
-    })
+    Params::RenewCertificates(RenewParams::new(view.id.clone()))
 }
 
 pub(super) fn rotate_ca(view: &ClusterView) -> Params {

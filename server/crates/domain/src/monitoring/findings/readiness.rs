@@ -231,7 +231,7 @@ fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option
     let evidence = format!("The data disk of {member} has {} of {} free.", format_bytes(*free), format_bytes(*size));
     Some(
         Finding::new(Code::LowDisk, severity, evidence)
-            .with_advice("Free space on the host. etcd stops when its disk is full.")
+            .with_advice("Free space on the host, or move the data to a larger disk. etcd stops when its disk is full.")
             .with_fix_needing_input(OperationKind::CleanUp),
     )
 }
@@ -312,6 +312,9 @@ fn version_issues_finding(view: &ClusterView) -> Option<Finding> {
     let severity =
         if worst.severity == version::IssueSeverity::DataLoss { Severity::Warning } else { Severity::Advice };
     let evidence = format!("etcd {running}: {}.", worst.text);
+    if running.is_unknown_minor() {
+        return Some(Finding::new(Code::VersionIssues, Severity::Warning, evidence));
+    }
     let finding = Finding::new(Code::VersionIssues, severity, evidence);
     // Propose only the latest patch release, which is the smallest upgrade. If that release does not fix the issue, the
     // user must choose a version.

@@ -132,7 +132,7 @@ fn latency_finding(
     let evidence = format!("{metric} p99 on {} is {millis} ms; the threshold is {limit} ms.", member_name(member));
     let advice = match code {
         Code::SlowPeers => "",
-        _ => "Check the disk for other load. etcd works best on a dedicated SSD.",
+        _ => "Check the disk for other load. Otherwise move the data to a dedicated SSD.",
     };
     Some(Finding::new(code, severity, evidence).with_advice(advice))
 }

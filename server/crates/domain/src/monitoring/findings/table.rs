@@ -272,7 +272,7 @@ findings! {
          "Warning for names, URLs, paths, minor versions and an undecided [trial start](#trial-start); otherwise advice", ""];
     VersionIssues = "version_issues", "Known issues in this etcd version", "upgrades",
         POLLS.dismissible().delays(600, 10),
-        ["The etcd version has a known serious issue", "Advice; warning if it can lose data", "`upgrade_cluster`"];
+        ["The etcd version has a known serious issue, or is an unknown minor version", "Advice; warning if it can lose data or is unknown", "`upgrade_cluster`"];
     ConsoleClock = "console_clock", "Console clock not trusted", "unattended#the-consoles-clock",
         from(Console).delays(60, 10),
         ["The hosts or the console's records [contradict its clock](unattended.md#the-consoles-clock)",

@@ -347,6 +347,7 @@ fn finding_rules_report_the_expected_code_and_severity() {
     check(Code::OperationPaused, Warning, |c| c.set_operation("restore_in_place", OperationState::Waiting));
     check(Code::VersionIssues, Advice, |c| c.status().version = "3.5.16".into());
     check(Code::VersionIssues, Warning, |c| c.status().version = "3.5.2".into());
+    check(Code::VersionIssues, Warning, |c| c.status().version = "3.8.0".into());
     check(Code::Drift, Advice, |c| {
         c.inspection.get_or_insert_default().drift = vec![("m1".into(), vec!["name".into()])]
     });

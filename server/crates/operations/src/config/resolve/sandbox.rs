@@ -62,6 +62,12 @@ impl MemberConfig {
         self.resolved.container.is_some() || self.resolved.image.is_some()
     }
 
+    /// Whether systemd decides where the member's data is, or who owns it.
+    pub(crate) fn has_managed_directories(&self) -> bool {
+        let data_dir = crate::restoring::settings::data_dir(self);
+        self.resolved.sandbox.has_dynamic_user || self.resolved.sandbox.host_path(&data_dir) != data_dir
+    }
+
     /// The arguments of `diagnosis/member.sh`.
     pub(crate) fn identity_arguments(&self, pid: u32) -> [String; 5] {
         let sandbox = &self.resolved.sandbox;

@@ -3,8 +3,7 @@
 
 use crate::context::Planner;
 use crate::effect::MemberRef;
-use crate::kinds::remove_member;
-use crate::membership::{ClusterMember, PlanningContext};
+use crate::membership::{ClusterMember, PlanningContext, client_warnings};
 use crate::provision::check_client_port;
 use crate::steps::ReversibleActions;
 use futures::future::join_all;
@@ -60,7 +59,7 @@ impl UrlPreflight {
         {
             let connection_mode = context.record.reach;
             result.checks.push(check_client_port(connection_mode, host, connection, (address.as_str(), port)).await);
-            result.client_warnings = remove_member::client_warnings(context, &[member]).await;
+            result.client_warnings = client_warnings(context, &[member]).await;
         }
         match super::certificate::reissue(planner, member, params).await {
             Ok(certificates) => result.certificates = certificates,

@@ -115,6 +115,7 @@ async fn inspect_layouts(
     check_names_and_addresses_are_free(context, &joining.params.members, &joining.leaving_ids)?;
     let translations = translations(context, &joining, &template, &facts).await;
     let installed: Vec<EtcdFacts> = facts.into_iter().map(|facts| facts.map(|f| f.etcd).unwrap_or_default()).collect();
+    let mount_warnings = Box::pin(joining.inspect_mounts(planner, &template)).await;
     let blueprints = match joining.derive_new_members(context, &template, translations, &installed) {
         Ok(blueprints) => blueprints,
         Err(reason) => return Ok(joining.without_template(&reason)),
@@ -159,7 +160,7 @@ async fn inspect_layouts(
         checks.extend(Box::pin(listener_check(new, surveyed, request.leaving)).await);
     }
     joining.checks.extend(checks);
-    joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings()].concat();
+    joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings(), mount_warnings].concat();
     for shared in shared_certificates {
         for new in &joining.new_members {
             joining.warnings.extend(shared_certificate_warning(&shared, &new.translation, &new.config));
@@ -395,8 +396,7 @@ pub(super) fn template_checks(template: &Template) -> Vec<Check> {
     if let Some(dir) = template.config.get("wal-dir") {
         let message =
             format!("existing members store the WAL in {dir}, but new members store it in the data directory");
-        let advice = "To use a dedicated WAL disk, stop the new member afterwards, move member/wal to that disk, and set \
-             wal-dir";
+        let advice = "To use a dedicated WAL disk, choose Move the data afterwards";
         add("wal_dir", Verdict::Warn, message, advice);
     }
     let private = template.config.private_variables();

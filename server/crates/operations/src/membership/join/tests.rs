@@ -43,6 +43,7 @@ pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&C
         download_url: &mut "http://mirror".to_owned(),
         token: "20261125-ab12cd34",
         leaving,
+        retiring: &[],
     };
     let (mut joining, template) = (JoinPlan::new(context, &request, hosts.clone()), template(context));
     let translations = hosts.iter().map(|host| translation(&template, host)).collect();

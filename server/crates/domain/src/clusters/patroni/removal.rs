@@ -1,0 +1,54 @@
+//! When a member can leave without stranding Patroni. Patroni rereads the member list every ten TTLs, so it can know
+//! only members that are about to be removed.
+
+use super::PatroniScope;
+use crate::Timestamp;
+use crate::clusters::{MemberRole, MemberView};
+
+pub const ENDPOINTS_WARNING: &str = "Patroni needs one working member in `hosts` at its next start, so update that list. With \
+    `use_proxies` it never learns of new members: update the proxy first.";
+
+/// The time after which every scope has reread the member list. The eleventh TTL covers the wait for its next request.
+pub fn refresh_seconds(scopes: &[PatroniScope]) -> Option<u32> {
+    scopes.iter().map(|scope| scope.ttl.saturating_mul(11)).max()
+}
+
+/// The seconds until a voter among `remaining` has been healthy for `seconds`; `None` if none of them is healthy.
+pub fn seconds_left(members: &[MemberView], remaining: &[String], seconds: u32, now: Timestamp) -> Option<u64> {
+    let serves = |member: &&MemberView| {
+        member.role == MemberRole::Voter && member.is_healthy() && remaining.contains(&member.name)
+    };
+    let since = members.iter().filter(serves).filter_map(|member| member.verdict.healthy_since).min()?;
+    Some(u64::from(seconds).saturating_sub(now.since(since) / 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clusters::ClusterView;
+    use crate::fixtures;
+
+    /// Three voters, of which one more is healthy every 100 s.
+    fn cluster() -> ClusterView {
+        let mut previous = None;
+        for (healthy, at) in [(2, 0), (3, 100_000), (3, 200_000)] {
+            let mut view = ClusterView { taken_at: Timestamp(at), ..fixtures::cluster_with_voters(3, healthy) };
+            view.judge(previous.as_ref(), &[], &Default::default());
+            previous = Some(view);
+        }
+        previous.unwrap()
+    }
+
+    #[test]
+    fn only_a_remaining_healthy_voter_shortens_the_wait() {
+        let mut view = cluster();
+        let left = |view: &ClusterView, remaining: &[&str]| {
+            let remaining: Vec<String> = remaining.iter().map(|name| (*name).to_owned()).collect();
+            seconds_left(&view.members, &remaining, 150, view.taken_at)
+        };
+        assert_eq!([left(&view, &["m2", "m3"]), left(&view, &["m3"]), left(&view, &[])], [Some(0), Some(50), None]);
+
+        view.members[1].role = MemberRole::Learner;
+        assert_eq!(left(&view, &["m2", "m3"]), Some(50));
+    }
+}

@@ -1,0 +1,38 @@
+#!/bin/sh
+# Copies or moves the files of one of etcd's directories, without subdirectories. Every call can be repeated.
+# Arguments: "copy" or "move", the source, the destination, and the owner and group of new directories.
+# Needs: cmp find flock grep
+set -eu
+verb=$1 from=$2 to=$3 owner=$4 group=$5
+
+each_file() {
+  directory=$1
+  shift
+  find -H "$directory" -maxdepth 1 -type f "$@"
+}
+
+if [ "$verb" = move ] && [ ! -d "$from" ]; then exit 0; fi
+# After a lost connection, the previous attempt can still be running.
+exec 9<"$from"
+flock 9
+
+case $to in */member/snap | */member/wal) install -d -m 0700 -o "$owner" -g "$group" -- "${to%/*}" ;; esac
+install -d -m 0700 -o "$owner" -g "$group" -- "$to"
+
+if [ "$verb" = copy ]; then
+  each_file "$from" | grep -q . || { echo "$from has no files" >&2; exit 1; }
+  each_file "$to" -delete
+  each_file "$from" -exec cp --preserve=mode,ownership,timestamps -t "$to" -- {} +
+  each_file "$to" -exec sync -- {} +
+  # shellcheck disable=SC2016 # The inner shell expands these.
+  each_file "$from" -exec sh -c 'to=$1; shift; for file; do cmp -- "$file" "$to/${file##*/}" || exit; done' sh "$to" {} +
+  echo "copied and compared $(du -sh -- "$to" | cut -f 1) from $from"
+else
+  each_file "$from" -exec mv -t "$to" -- {} +
+  sync -- "$from" "$to"
+  # A separate WAL directory is the user's.
+  case $from in
+    */member/snap | */member/wal) rmdir -- "$from" "${from%/*}" 2>/dev/null || : ;;
+    */.quorate-* | */aside-*) rmdir -- "$from" 2>/dev/null || : ;;
+  esac
+fi

@@ -1,0 +1,184 @@
+//! The directories whose files move, the checks of their destinations, and the commands that move them.
+
+use crate::effect::{Action, Condition, Effect, Run};
+use crate::error::CallError;
+use crate::steps::restore::processing_timeout_seconds;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::format_bytes;
+use quorate_remote::{Command, Host};
+
+const FILES_SCRIPT: &str = include_str!("files.sh");
+const INSPECT_SCRIPT: &str = include_str!("inspect.sh");
+
+/// Where a member keeps its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Directories {
+    pub data: String,
+    /// `None` if the WAL is in the data directory.
+    pub wal: Option<String>,
+}
+
+/// One of the two directories that have etcd's files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    /// The configured directory, which is on one file system with all that follow.
+    pub root: String,
+    pub files: String,
+    pub scratch: String,
+    /// Cleanup lists this directory.
+    pub aside: String,
+}
+
+impl Directories {
+    /// The places of the database and of the WAL.
+    fn places(&self, token: &str) -> [Place; 2] {
+        let place = |root: &String, name: &str, below: &str| Place {
+            root: root.clone(),
+            files: format!("{root}{below}"),
+            scratch: format!("{root}/.quorate-{token}-{name}"),
+            aside: format!("{root}/aside-{token}{below}"),
+        };
+        let wal =
+            self.wal.as_ref().map_or_else(|| place(&self.data, "wal", "/member/wal"), |wal| place(wal, "wal", ""));
+        [place(&self.data, "snap", "/member/snap"), wal]
+    }
+
+    pub fn transfers_to(&self, new: &Self, token: &str) -> Vec<Transfer> {
+        let pairs = self.places(token).into_iter().zip(new.places(token));
+        pairs
+            .filter(|(from, to)| from.files != to.files)
+            .map(|(from, to)| Transfer { from, to, disk: Disk::default() })
+            .collect()
+    }
+}
+
+pub(super) struct Transfer {
+    pub from: Place,
+    pub to: Place,
+    pub disk: Disk,
+}
+
+/// The destination of a transfer.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    pub needed: u64,
+    pub free: u64,
+    pub has_files: bool,
+    pub is_mounted_at_boot: bool,
+    pub is_in_memory: bool,
+    pub mount_point: String,
+}
+
+impl Disk {
+    fn parse(line: &str) -> Option<Self> {
+        let [needed, free, files, kind, at_boot, mount_point] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        // systemd would interpret other characters in a unit.
+        mount_point.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)).then_some(Self {
+            needed: needed.parse().ok()?,
+            free: free.parse().ok()?,
+            has_files: files != "0",
+            is_mounted_at_boot: at_boot == "yes",
+            is_in_memory: matches!(kind, "tmpfs" | "ramfs"),
+            mount_point: mount_point.to_owned(),
+        })
+    }
+}
+
+impl Transfer {
+    pub async fn inspect(&mut self, host: &Host) -> Result<(), CallError> {
+        let command = Command::script(INSPECT_SCRIPT, &[self.from.files.as_str(), self.to.files.as_str()]);
+        let output = host.run_ok(command.root()).await?;
+        self.disk =
+            Disk::parse(&output.text()).ok_or_else(|| format!("cannot identify the disk of {}", self.to.root))?;
+        Ok(())
+    }
+
+    /// `needed` includes the other transfers to the same disk.
+    pub fn check(&self, member: &str, needed: u64) -> Check {
+        let (Disk { mount_point, free, .. }, root) = (&self.disk, &self.to.root);
+        let space = format!("{} to copy, {} free on {mount_point}", format_bytes(needed), format_bytes(*free));
+        let (verdict, message, advice) = if self.disk.has_files {
+            (Verdict::Fail, format!("{} already has files", self.to.files), "Choose an empty or new directory")
+        } else if *free < needed {
+            (Verdict::Fail, space, "Free some space, or use a larger disk")
+        } else if mount_point == "/" {
+            (
+                Verdict::Warn,
+                format!("{root} is on the root file system"),
+                "If it should be on another disk, mount that first",
+            )
+        } else if self.disk.is_in_memory {
+            (Verdict::Warn, format!("{mount_point} is in memory"), "The member loses its data at the next boot")
+        } else if !self.disk.is_mounted_at_boot {
+            let message = format!("neither /etc/fstab nor a mount unit has {mount_point}");
+            (Verdict::Warn, message, "Make sure that a boot mounts it, because etcd does not start without it")
+        } else {
+            (Verdict::Pass, space, "")
+        };
+        Check::new("destination", member, verdict, message, advice)
+    }
+
+    /// The disk can be unmounted or used between the review and the step.
+    pub fn destination_guard(&self) -> Action {
+        let (mount, files) = (&self.disk.mount_point, &self.to.files);
+        let script = r#"findmnt --mountpoint "$1" && ! find -H "$2" -maxdepth 1 -type f | grep -q ."#;
+        let condition = Condition::succeeds(["/bin/sh", "-c", script, "sh", mount, files]);
+        Effect::Guard { condition, otherwise: format!("{mount} is no longer mounted, or {files} has files") }.into()
+    }
+
+    /// Runs `files.sh`.
+    pub fn run(&self, verb: &str, [from, to]: [&String; 2], [owner, group]: [&String; 2]) -> Action {
+        // The database can grow until a rollback, and the comparison reads it again.
+        let seconds = processing_timeout_seconds(self.disk.needed.saturating_mul(4));
+        Run::new(["/bin/sh", "-c", FILES_SCRIPT, "files", verb, from, to, owner, group]).with_timeout(seconds).into()
+    }
+}
+
+/// Without this guard, a move from an unmounted disk would look complete.
+pub(super) fn has_files_guard(directory: &str) -> Action {
+    let condition =
+        Condition::succeeds(["/bin/sh", "-c", r#"find -H "$1" -maxdepth 1 -type f | grep -q ."#, "sh", directory]);
+    Effect::Guard { condition, otherwise: format!("{directory} has no files. Mount its disk, then retry") }.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn wal_follows_the_data_unless_it_has_its_own_directory() {
+        let moved = |old: (&str, Option<&str>), new: (&str, Option<&str>)| {
+            let [old, new] =
+                [old, new].map(|(data, wal)| Directories { data: data.into(), wal: wal.map(String::from) });
+            Vec::from_iter(old.transfers_to(&new, "t").into_iter().map(|transfer| transfer.to.files))
+        };
+        assert_eq!(moved(("/a", None), ("/b", None)), ["/b/member/snap", "/b/member/wal"]);
+        assert_eq!(moved(("/a", Some("/w")), ("/b", Some("/w"))), ["/b/member/snap"]);
+        assert_eq!(moved(("/a", None), ("/a", Some("/w"))), ["/w"]);
+    }
+
+    #[test]
+    fn copy_replaces_outdated_files_but_never_with_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        let run = |verb: &str, from: &str, to: &str| {
+            let ids = [nix::unistd::getuid().to_string(), nix::unistd::getgid().to_string()];
+            let mut command = std::process::Command::new("sh");
+            command.args(["-c", FILES_SCRIPT, "files", verb]).args([path(from), path(to)]).args(ids);
+            command.output().unwrap().status.success()
+        };
+        for (name, text) in [("new/db", "current"), ("aside-t/db", "outdated"), ("aside-t/0.wal", "outdated")] {
+            fs::create_dir_all(path(name).parent().unwrap()).unwrap();
+            fs::write(path(name), text).unwrap();
+        }
+        fs::create_dir(path("empty")).unwrap();
+
+        assert!(!run("copy", "empty", "aside-t") && path("aside-t/0.wal").exists());
+        assert!(run("copy", "new", "aside-t") && !path("aside-t/0.wal").exists());
+        assert!(run("move", "aside-t", "old/member/snap") && run("move", "aside-t", "old/member/snap"));
+        assert_eq!(fs::read_to_string(path("old/member/snap/db")).unwrap(), "current");
+    }
+}

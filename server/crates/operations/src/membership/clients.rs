@@ -1,0 +1,105 @@
+//! Names the clients that are connected to a member, including those on the members' own hosts.
+
+use super::{ClusterMember, PlanningContext};
+use crate::error::CallError;
+use futures::future::join_all;
+use quorate_domain::names::split_url;
+use quorate_domain::plural::pluralize;
+use quorate_remote::Command;
+use std::collections::{BTreeMap, HashSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// etcd's gateway, the console and its tunnels.
+const OWN_PROGRAMS: [&str; 6] = ["etcd", "quorate", "sshd", "sshd-session", "bash", "cat"];
+
+struct Socket {
+    local: SocketAddr,
+    peer: SocketAddr,
+    program: String,
+}
+
+pub(crate) async fn client_warnings(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<String> {
+    let port_of = |member: &ClusterMember| split_url(&member.member_ref().client_url).map_or(0, |(_, port)| port);
+    let ports: Vec<u16> = leaving.iter().map(|member| port_of(member)).collect();
+    let reads: Vec<_> = context.members.iter().map(|member| read_sockets(member, &ports)).collect();
+    let sockets = join_all(reads).await;
+    let everywhere: Vec<&Socket> = sockets.iter().flatten().flatten().collect();
+
+    let mut warnings = Vec::new();
+    for (member, own) in context.members.iter().zip(&sockets) {
+        if leaving.iter().any(|other| other.listed.id == member.listed.id) {
+            let clients = match own {
+                Ok(own) => describe_clients(own, &everywhere, port_of(member), &quorate_etcd::own_sockets()),
+                Err(error) => format!("unknown ({error})"),
+            };
+            warnings.extend(
+                (!clients.is_empty()).then(|| format!("Clients currently connected to {}: {clients}", member.name())),
+            );
+        }
+    }
+    warnings
+}
+
+async fn read_sockets(member: &ClusterMember, ports: &[u16]) -> Result<Vec<Socket>, CallError> {
+    let Some(host) = member.connection.as_ref().filter(|_| !ports.is_empty()) else { return Ok(Vec::new()) };
+    let filters: Vec<String> = ports.iter().map(|port| format!("sport = :{port} or dport = :{port}")).collect();
+    let filter = format!("( {} )", filters.join(" or "));
+
+    let ss = Command::new(["ss", "-Htnp", "state", "established", &filter]).root().deadline(Duration::from_secs(10));
+    let output = host.run_ok(ss).await?;
+    Ok(output.text().lines().filter_map(parse_socket).collect())
+}
+
+/// Parses the receive queue, the send queue, the local end, the peer's end and the process.
+fn parse_socket(line: &str) -> Option<Socket> {
+    let end = |index| {
+        let end: SocketAddr = line.split_whitespace().nth(index)?.parse().ok()?;
+        Some(SocketAddr::new(end.ip().to_canonical(), end.port()))
+    };
+    Some(Socket { local: end(2)?, peer: end(3)?, program: line.split('"').nth(1).unwrap_or_default().to_owned() })
+}
+
+/// `own` are the sockets of the member's host, and `everywhere` those of all members' hosts.
+fn describe_clients(own: &[Socket], everywhere: &[&Socket], port: u16, console: &HashSet<SocketAddr>) -> String {
+    let mut counts = BTreeMap::<String, u64>::new();
+    for Socket { local, peer, .. } in own.iter().filter(|socket| socket.local.port() == port) {
+        let other_end =
+            own.iter().chain(everywhere.iter().copied()).find(|end| (end.local, end.peer) == (*peer, *local));
+        let client = match other_end.map(|end| end.program.as_str()) {
+            _ if console.contains(peer) => continue,
+            Some(program) if OWN_PROGRAMS.contains(&program) => continue,
+            Some("") | None => peer.ip().to_string(),
+            Some(program) => format!("{program} on {}", peer.ip()),
+        };
+        *counts.entry(client).or_default() += 1;
+    }
+
+    let clients = counts.into_iter().map(|(client, count)| format!("{client} ({})", pluralize(count, "connection")));
+    clients.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_on_member_hosts_are_named_but_etcd_and_the_console_are_not() {
+        let parse = |text: &str| Vec::from_iter(text.lines().filter_map(parse_socket));
+        let own = parse(
+            r#"0 0 10.0.0.2:2379 10.0.0.9:401 users:(("etcd",pid=1,fd=3))
+               0 0 10.0.0.2:2379 10.0.0.9:402
+               0 0 10.0.0.2:2379 10.0.0.9:403
+               0 0 [::ffff:10.0.0.2]:2379 [::ffff:10.0.0.1]:500
+               0 0 127.0.0.1:2379 127.0.0.1:2
+               0 0 127.0.0.1:2 127.0.0.1:2379 users:(("etcd",pid=1,fd=4))
+               0 0 127.0.0.1:2379 127.0.0.1:3
+               0 0 127.0.0.1:3 127.0.0.1:2379 users:(("coredns",pid=2,fd=4))"#,
+        );
+        let other = parse(r#"0 0 10.0.0.1:500 10.0.0.2:2379 users:(("patroni",pid=7,fd=5))"#);
+        assert_eq!(
+            describe_clients(&own, &[&other[0]], 2379, &["10.0.0.9:403".parse().unwrap()].into()),
+            "10.0.0.9 (2 connections), coredns on 127.0.0.1 (1 connection), patroni on 10.0.0.1 (1 connection)"
+        );
+    }
+}

@@ -1,0 +1,66 @@
+//! Delays the removal of a healthy member until Patroni knows a member that stays.
+
+use crate::context::Planner;
+use crate::effect::{Condition, Effect, MemberCall};
+use crate::error::CallError;
+use crate::firewall::final_members;
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::patroni::{PatroniScope, removal};
+use quorate_domain::operations::OperationParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+
+/// Allows for a console restart, which starts the wait again, and makes the wait long enough to be cancelled.
+const EXTRA_WAIT_SECONDS: u32 = 600;
+const OVERRIDE_ADVICE: &str = "A removal before then can demote the primary. If Patroni's `hosts` names a member that stays, you can skip the wait";
+
+impl Planner {
+    pub(crate) fn add_patroni_wait(&self, scopes: &[PatroniScope], plan: &mut Plan) {
+        let skips = match plan.params() {
+            Some(OperationParams::RemoveMember(params)) => params.skip_patroni_wait,
+            Some(OperationParams::ShrinkCluster(params)) => params.skip_patroni_wait,
+            Some(OperationParams::MoveMembers(params)) => params.skip_patroni_wait,
+            _ => return,
+        };
+        let (Some(seconds), Some(id)) = (removal::refresh_seconds(scopes), plan.cluster.clone()) else { return };
+        plan.warnings.push(removal::ENDPOINTS_WARNING.into());
+
+        let known = self.clusters.last_known_members(&id);
+        let removes_healthy = |effect: &Effect| {
+            matches!(effect, Effect::Member { call: MemberCall::Remove(leaving), .. }
+                if !known.iter().any(|member| Some(member.id) == leaving.id && member.poll_failed()))
+        };
+        let first_removal = plan.steps.iter().position(|step| {
+            step.lanes.iter().flat_map(|lane| &lane.actions).any(|action| removes_healthy(&action.effect))
+        });
+        let Some(index) = first_removal.filter(|_| !skips) else { return };
+
+        let members: Vec<String> = final_members(plan).into_iter().flatten().map(|member| member.name).collect();
+        let left = removal::seconds_left(&known, &members, seconds, self.environment.now()).unwrap_or(seconds.into());
+        if left > 0 {
+            let message = format!("the removal waits up to {left} s, until Patroni has reread the member list");
+            plan.checks.push(Check::new("patroni_wait", "", Verdict::Warn, message, OVERRIDE_ADVICE));
+            plan.expected_seconds = plan.expected_seconds.saturating_add(u32::try_from(left).unwrap_or(seconds));
+        }
+
+        let condition = Condition::LongHealthy { cluster: id, members, seconds };
+        let wait = Effect::Wait { condition, deadline_seconds: seconds.saturating_add(EXTRA_WAIT_SECONDS) };
+        let location = plan.steps[index].lanes[0].location.clone();
+        let lane = Lane::new(location, ReversibleActions { actions: vec![wait.into()], undo: Vec::new() });
+        let step = Step::new("patroni_wait", "Wait until Patroni knows a member that stays", vec![lane]);
+        plan.insert_step(index, Step { skippable: true, ..step });
+    }
+
+    /// Evaluates [`Condition::LongHealthy`].
+    pub(crate) fn check_long_healthy(&self, id: &ClusterId, members: &[String], seconds: u32) -> Result<(), CallError> {
+        let known = self.clusters.last_known_members(id);
+        match removal::seconds_left(&known, members, seconds, self.environment.now()) {
+            Some(0) => Ok(()),
+            Some(left) => {
+                Err(format!("{} s left. To stop waiting, cancel and skip this step", left.next_multiple_of(10)).into())
+            }
+            None => Err("no member that stays is healthy".into()),
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Moves to other hosts and to other disks.
+
+use super::cluster::LabCluster;
+use super::patroni::{PATRONI_ETCD_LOGIN, Patroni};
+use super::writer::BackgroundWriter;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::VERSION;
+use quorate_testkit::json::{ReplyExt, ValueExt, failed_checks};
+use quorate_testkit::until::until;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+const MOUNT_DISK: &str = "mkdir -p /srv/disk /mnt/fast && mount --bind /srv/disk /mnt/fast";
+
+impl LabCluster {
+    fn move_params(&self, hosts: Range<usize>) -> Value {
+        let members: Vec<Value> = self.env.host_ids[hosts].iter().map(|host| json!({"host": host})).collect();
+        json!({"cluster": self.id, "members": members, "download_url": self.env.lab.mirror()})
+    }
+
+    async fn wait_for_output(&self, operation: &str, expected: &str) {
+        let path = format!("/operations/{operation}");
+        until(TIMEOUT, expected, async || self.env.app.get(&path).await["output"].to_string().contains(expected)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_move_keeps_every_write_through_a_partition_and_can_be_rolled_back() {
+    let cluster = LabCluster::with_hosts(6, 3).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    let (old, new) = lab.hosts().split_at(3);
+    let writer = BackgroundWriter::start(lab.hosts());
+
+    let operation = app.run_until("waiting", "move_members", cluster.move_params(3..6)).await;
+    app.roll_back(&operation).await;
+    writer.assert_members_have_all_writes(old, VERSION).await;
+
+    let operation = app.run_until("waiting", "move_members", cluster.move_params(3..6)).await;
+    let status = cluster.get("/move").await;
+    let urls: Vec<String> = new.iter().map(|host| format!("http://{}:2379", host.address)).collect();
+    assert_eq!((&status["endpoints"], &status["working"]), (&json!(urls), &json!(urls[..2])), "{status}");
+    assert!(status["clients"].to_string().contains(lab.console_address()), "{status}");
+
+    for host in &new[..2] {
+        lab.partition(host, &Vec::from_iter(old)).await;
+    }
+    writer.wait_for_next_write("a write while the sites are apart").await;
+    for host in &new[..2] {
+        lab.heal(host).await;
+    }
+
+    app.finish_with_action(&operation, "proceed").await;
+    writer.assert_members_have_all_writes(new, VERSION).await;
+    cluster.assert_initial_cluster(&Vec::from_iter(new)).await;
+    assert_eq!(
+        cluster.exec(0, "systemctl is-enabled etcd; ls -d /var/lib/etcd/aside-*/member | wc -l").await,
+        "disabled\n1\n"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_patroni_keeps_its_primary_through_a_move_with_tls_and_authentication() {
+    let env = LabEnv::new(6).await;
+    let params = env.install_params_with(&json!({"scheme": "https"}));
+    let cluster = LabCluster::install(env, 3, params).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    let role = json!({"permissions": [{"key": "/service/", "access": "readwrite"}]});
+    cluster.put("/etcd-roles/patroni", role).await.assert_success();
+    cluster
+        .put("/etcd-users/patroni", json!({"password": PATRONI_ETCD_LOGIN.1, "roles": ["patroni"]}))
+        .await
+        .assert_success();
+    cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
+
+    // Patroni starts with the member that leaves last.
+    let issued = app.post(&format!("/clusters/{}/client-certificates", cluster.id), json!({"name": "patroni"})).await;
+    let endpoint = [format!("https://{}:2379", cluster.host(2).address)];
+    let mut patroni = Patroni::start_with_tls(Patroni::pypi_bin_dir(lab), &endpoint, &issued).await;
+
+    let operation = app.run_until("waiting", "move_members", cluster.move_params(3..6)).await;
+    let endpoints: Vec<String> = cluster.get("/move").await["endpoints"].items().map(text).collect();
+    app.apply_action(&operation, "proceed").await;
+    cluster.wait_for_output(&operation, "s left").await;
+    let detail = app.wait_until_paused_or_ended(&operation, std::time::Duration::from_secs(600)).await;
+    assert_eq!(detail["summary"]["state"], "done", "{}", detail["summary"]);
+    patroni.assert_primary_uninterrupted().await;
+
+    patroni.pause_through_api().await;
+    patroni.switch_endpoints(&endpoints, &issued).await;
+    patroni.patronictl("resume");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_wait_for_patroni_can_be_skipped_before_and_during_a_removal() {
+    let cluster = LabCluster::with_members(2).await;
+    cluster.exec(0, r#"etcdctl put /service/pg/config '{"ttl": 300}'; etcdctl put /service/pg/initialize 1"#).await;
+    let mut params = json!({"cluster": cluster.id, "member": cluster.member_id(cluster.host(1)).await});
+    let plan = cluster.plan("remove_member", params.clone()).await;
+    assert_eq!(plan["checks"].find_by("name", "patroni_wait")["verdict"], "warn");
+
+    let operation = cluster.env.app.start_operation("remove_member", params.clone()).await;
+    cluster.wait_for_output(&operation, "s left").await;
+    params["skip_patroni_wait"] = json!(true);
+    assert!(!cluster.plan("remove_member", params).await["steps"].to_string().contains("Patroni"));
+
+    cluster.env.app.apply_action(&operation, "cancel").await;
+    cluster.env.app.wait_and_assert_state(&operation, "stuck").await;
+    cluster.env.app.finish_with_action(&operation, "skip").await;
+    cluster.wait_healthy(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_new_member() {
+    let cluster = LabCluster::with_hosts(3, 2).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    let harden = "printf '[Service]\\nProtectSystem=strict\\nReadWritePaths=-/var/lib/etcd\\n' \
+        >/etc/systemd/system/etcd.service.d/harden.conf; systemctl daemon-reload";
+    for host in 0..2 {
+        cluster.exec(host, &format!("{MOUNT_DISK}; {harden}")).await;
+    }
+    let writer = BackgroundWriter::start(&lab.hosts()[..2]);
+    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"})).await;
+    cluster.run("move_data", json!({"cluster": cluster.id, "wal_dir": "/mnt/fast/wal"})).await;
+    writer.assert_members_have_all_writes(&lab.hosts()[..2], VERSION).await;
+    drop(writer);
+    cluster.exec(0, "ls /mnt/fast/wal/*.wal /srv/disk/etcd/member/snap/db && test ! -e /var/lib/etcd/member").await;
+
+    let leftovers = app.get("/leftovers").await;
+    let old_data: Vec<&Value> = leftovers["items"].items().filter(|item| item["kind"] == "member_data").collect();
+    assert!(old_data.len() == 4 && old_data.iter().all(|item| item["blocked"].is_null()), "{old_data:#?}");
+
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    cluster.exec(0, "etcdctl put later 1").await;
+    cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    cluster.run("return_from_restore", cluster.params()).await;
+    assert_eq!(cluster.exec(0, "etcdctl get --print-value-only later").await, "1\n");
+
+    let plan = cluster.plan("add_member", cluster.add_member_params(2)).await;
+    assert!(plan["warnings"].to_string().contains("has no disk at /mnt/fast"), "{}", plan["warnings"]);
+    cluster.run("add_member", cluster.add_member_params(2)).await;
+    cluster.wait_healthy(3).await;
+
+    lab.kill(cluster.host(1)).await;
+    lab.start(cluster.host(1)).await;
+    assert_eq!(cluster.exec(1, "! systemctl start etcd && ls /mnt/fast").await, "");
+    cluster.exec(1, &format!("{MOUNT_DISK}; systemctl start etcd")).await;
+    cluster.wait_healthy(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes() {
+    let cluster = LabCluster::with_members(3).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    let params = json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"});
+    let leader = cluster.leader_index().await;
+    for host in (0..3).filter(|host| *host != leader) {
+        cluster.exec(host, MOUNT_DISK).await;
+    }
+    cluster.exec(leader, "mkdir -p /mnt/fast && mount -t tmpfs -o size=1m none /mnt/fast").await;
+    assert_eq!(failed_checks(&cluster.plan("move_data", params.clone()).await).len(), 1);
+
+    // The leader is last, and its disk fills up during the copy.
+    cluster.exec(leader, "mount -o remount,size=300m /mnt/fast").await;
+    lab.fake_program(cluster.host(leader), "cp", r#"cat /dev/zero >/mnt/fast/filler; exec /usr/bin/cp "$@""#).await;
+    let writer = BackgroundWriter::start(lab.hosts());
+    let operation = app.run_until("stuck", "move_data", params).await;
+    assert!(app.get(&format!("/operations/{operation}")).await["output"].to_string().contains("No space left"));
+    writer.assert_members_have_all_writes(lab.hosts(), VERSION).await;
+
+    app.roll_back(&operation).await;
+    writer.assert_members_have_all_writes(lab.hosts(), VERSION).await;
+    for host in 0..3 {
+        let script = "test -f /var/lib/etcd/member/snap/db && test ! -e /mnt/fast/etcd/member && ! systemctl cat etcd | grep /mnt/fast";
+        cluster.exec(host, script).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
+    let env = LabEnv::new(1).await;
+    let params = env.install_params_with(&json!({"scheme": "https"}));
+    let cluster = LabCluster::install(env, 1, params).await;
+    let address = &cluster.host(0).address;
+    let script = format!("openssl s_client -connect {address}:2379 </dev/null 2>/dev/null | openssl x509 -noout -text");
+    let change = |field: &str, name: &str| json!({"cluster": cluster.id, field: [name]});
+
+    cluster.run("renew_certificates", change("add_names", "lb.example")).await;
+    assert!(cluster.exec(0, &script).await.contains("DNS:lb.example"));
+    assert!(!failed_checks(&cluster.plan("renew_certificates", change("remove_names", address)).await).is_empty());
+    cluster.run("renew_certificates", change("remove_names", "lb.example")).await;
+    assert!(!cluster.exec(0, &script).await.contains("lb.example"));
+}
