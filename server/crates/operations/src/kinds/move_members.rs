@@ -132,7 +132,7 @@ fn build_plan(mut context: PlanningContext, params: &MoveMembersParams, joining:
     plan.hosts = joining.hosts().iter().map(|host| host.id.clone()).chain(hosts).collect();
     plan.logins.extend(joining.hosts().iter().map(login));
 
-    // The leader can change during the wait, so leadership moves whoever has it now.
+    // The leader can change during the wait, so the plan always transfers leadership.
     context.assume_joined(records);
     context.roster.leader = context.members.last().map(|member| member.listed.id);
     let leader = MemberRef { name: first.name, id: None, peer_url: first.peer_url, client_url: first.client_url };

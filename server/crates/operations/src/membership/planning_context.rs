@@ -141,8 +141,8 @@ impl PlanningContext {
         Ok(Self { record, members, roster, observation, removed_externally })
     }
 
-    /// Describes the cluster after these members have joined as voters, so that a plan can go on from there. They have
-    /// no IDs yet, and no configuration that could be read.
+    /// Describes the cluster after these members have joined as voters, for the later steps of a plan. They have no
+    /// IDs yet, and no configuration that could be read.
     pub fn assume_joined(&mut self, records: Vec<ClusterMemberRecord>) {
         for (record, id) in records.into_iter().zip((0..u64::MAX).rev().map(MemberId)) {
             let (peer_urls, client_urls) = (vec![record.peer_url.clone()], vec![record.client_url.clone()]);
