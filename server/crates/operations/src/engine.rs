@@ -112,10 +112,9 @@ impl Engine {
         if let Some(id) = plan.cluster.as_ref().filter(|_| plan.cluster != cluster) {
             scopes = Some(planner.patroni_scopes(id).await);
         }
-        if let Some(Ok(scopes)) = scopes {
-            planner.add_patroni_warnings(kind, &scopes, &mut plan).await;
-            planner.add_patroni_wait(&scopes, &mut plan);
-        }
+        let scopes = scopes.and_then(Result::ok);
+        planner.add_patroni_warnings(kind, scopes.as_deref().unwrap_or_default(), &mut plan).await;
+        planner.add_patroni_wait(scopes.as_deref(), &mut plan);
         Ok(plan)
     }
 

@@ -1,5 +1,5 @@
-//! Detects the Patroni clusters that use an etcd cluster. This is informational: planning continues if etcd does not
-//! respond or requires a login.
+//! Detects the Patroni clusters that use an etcd cluster. Planning continues if etcd does not respond or requires a
+//! login.
 
 pub(crate) mod hosts;
 mod removal;

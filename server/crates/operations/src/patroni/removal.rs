@@ -16,7 +16,7 @@ const EXTRA_WAIT_SECONDS: u32 = 600;
 const OVERRIDE_ADVICE: &str = "A removal before then can demote the primary. If Patroni's `hosts` names a member that stays, you can skip the wait";
 
 impl Planner {
-    pub(crate) fn add_patroni_wait(&self, scopes: &[PatroniScope], plan: &mut Plan) {
+    pub(crate) fn add_patroni_wait(&self, scopes: Option<&[PatroniScope]>, plan: &mut Plan) {
         let skips = match plan.params() {
             Some(OperationParams::RemoveMember(params)) => params.skip_patroni_wait,
             Some(OperationParams::ShrinkCluster(params)) => params.skip_patroni_wait,
@@ -24,7 +24,10 @@ impl Planner {
             _ => return,
         };
         let (Some(seconds), Some(id)) = (removal::refresh_seconds(scopes), plan.cluster.clone()) else { return };
-        plan.warnings.push(removal::ENDPOINTS_WARNING.into());
+        if scopes.is_none() && !plan.can_start() {
+            return;
+        }
+        plan.warnings.push(scopes.map_or(removal::UNKNOWN_WARNING, |_| removal::ENDPOINTS_WARNING).into());
 
         let known = self.clusters.last_known_members(&id);
         let removes_healthy = |effect: &Effect| {

@@ -8,9 +8,15 @@ use crate::clusters::{MemberRole, MemberView};
 pub const ENDPOINTS_WARNING: &str = "Patroni needs one working member in `hosts` at its next start, so update that list. With \
     `use_proxies` it never learns of new members: update the proxy first.";
 
+pub const UNKNOWN_WARNING: &str =
+    "The console could not check whether Patroni uses this cluster, and assumes that it does.";
+const DEFAULT_TTL: u32 = 30;
+
 /// The time after which every scope has reread the member list. The eleventh TTL covers the wait for its next request.
-pub fn refresh_seconds(scopes: &[PatroniScope]) -> Option<u32> {
-    scopes.iter().map(|scope| scope.ttl.saturating_mul(11)).max()
+/// `scopes` is `None` if they could not be read, which does not prove that there are none.
+pub fn refresh_seconds(scopes: Option<&[PatroniScope]>) -> Option<u32> {
+    let ttl = scopes.map_or(Some(DEFAULT_TTL), |scopes| scopes.iter().map(|scope| scope.ttl).max());
+    ttl.map(|ttl| ttl.saturating_mul(11))
 }
 
 /// The seconds until a voter among `remaining` has been healthy for `seconds`; `None` if none of them is healthy.
@@ -37,6 +43,12 @@ mod tests {
             previous = Some(view);
         }
         previous.unwrap()
+    }
+
+    #[test]
+    fn unreadable_scopes_need_the_default_wait() {
+        let scope = PatroniScope { ttl: 60, ..super::super::tests::scope(10, false) };
+        assert_eq!([None, Some(&[][..]), Some(&[scope][..])].map(refresh_seconds), [Some(330), None, Some(660)]);
     }
 
     #[test]
