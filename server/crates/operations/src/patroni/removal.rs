@@ -1,7 +1,7 @@
 //! Delays the removal of a healthy member until Patroni knows a member that stays.
 
 use crate::context::Planner;
-use crate::effect::{Condition, Effect, MemberCall};
+use crate::effect::{Condition, Effect, MemberCall, MemberRef};
 use crate::error::CallError;
 use crate::firewall::final_members;
 use crate::plan::{Lane, Plan, Step};
@@ -30,14 +30,9 @@ impl Planner {
         plan.warnings.push(scopes.map_or(removal::UNKNOWN_WARNING, |_| removal::ENDPOINTS_WARNING).into());
 
         let known = self.clusters.last_known_members(&id);
-        let removes_healthy = |effect: &Effect| {
-            matches!(effect, Effect::Member { call: MemberCall::Remove(leaving), .. }
-                if !known.iter().any(|member| Some(member.id) == leaving.id && member.poll_failed()))
-        };
-        let first_removal = plan.steps.iter().position(|step| {
-            step.lanes.iter().flat_map(|lane| &lane.actions).any(|action| removes_healthy(&action.effect))
-        });
-        let Some(index) = first_removal.filter(|_| !skips) else { return };
+        let is_down =
+            |leaving: &MemberRef| known.iter().any(|member| Some(member.id) == leaving.id && member.poll_failed());
+        let Some(index) = wait_index(&plan.steps, is_down).filter(|_| !skips) else { return };
 
         let members: Vec<String> = final_members(plan).into_iter().flatten().map(|member| member.name).collect();
         let left = removal::seconds_left(&known, &members, seconds, self.environment.now()).unwrap_or(seconds.into());
@@ -65,5 +60,32 @@ impl Planner {
             }
             None => Err("no member that stays is healthy".into()),
         }
+    }
+}
+
+/// The wait precedes the first removal of a healthy member, and the leadership transfer for it. A rollback during the
+/// wait would otherwise remove the new leader.
+fn wait_index(steps: &[Step], is_down: impl Fn(&MemberRef) -> bool) -> Option<usize> {
+    let position = |is_match: &dyn Fn(&MemberCall) -> bool| {
+        steps.iter().position(|step| {
+            let mut actions = step.lanes.iter().flat_map(|lane| &lane.actions);
+            actions.any(|action| matches!(&action.effect, Effect::Member { call, .. } if is_match(call)))
+        })
+    };
+    let removal = position(&|call| matches!(call, MemberCall::Remove(leaving) if !is_down(leaving)))?;
+    let transfer = position(&|call| matches!(call, MemberCall::MoveLeader(_) | MemberCall::StepDown(_)));
+    Some(transfer.map_or(removal, |transfer| transfer.min(removal)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kinds::move_members::tests::sample_plan;
+
+    #[test]
+    fn wait_precedes_the_leadership_transfer_and_is_only_for_healthy_members() {
+        let steps = sample_plan().steps;
+        assert_eq!(wait_index(&steps, |_| false).map(|index| steps[index].key.as_str()), Some("lead"));
+        assert_eq!(wait_index(&steps, |_| true), None);
     }
 }
