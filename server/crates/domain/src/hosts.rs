@@ -10,7 +10,7 @@ pub mod preflight;
 pub mod ssh_key;
 pub mod task;
 
-use crate::etcd::conf::{FENCE_DROP_IN, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use crate::etcd::conf::{FENCE_DROP_IN, LOCAL_UNIT_PATH, MOUNTS_DROP_IN, OVERRIDE_DROP_IN, UNIT, UNIT_PATH};
 use crate::etcd::version::{Arch, Version};
 use crate::hosts::packages::Packages;
 use crate::ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId};
@@ -324,6 +324,12 @@ impl EtcdFacts {
     /// Whether a quorum recovery has blocked the unit from starting.
     pub fn is_fenced(&self) -> bool {
         self.unit_drop_ins.iter().any(|path| path.ends_with(FENCE_DROP_IN))
+    }
+
+    /// The drop-ins that the console wrote for the settings of a member. A new member on this host does not inherit them.
+    pub fn member_drop_ins(&self) -> impl Iterator<Item = &str> {
+        let paths = self.unit_drop_ins.iter().map(String::as_str);
+        paths.filter(|path| matches!(path.rsplit('/').next(), Some(MOUNTS_DROP_IN | OVERRIDE_DROP_IN)))
     }
 
     /// Returns the path for the console's unit and that file's current content. The path is [`LOCAL_UNIT_PATH`] if that

@@ -149,6 +149,19 @@ async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_new_cluster_does_not_need_the_disk_of_an_uninstalled_one() {
+    let cluster = LabCluster::with_members(1).await;
+    cluster.exec(0, MOUNT_DISK).await;
+    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"})).await;
+    cluster.run("uninstall_cluster", cluster.params()).await;
+    cluster.exec(0, "umount /mnt/fast").await;
+
+    let params = cluster.env.install_params_with(&json!({}));
+    let cluster = LabCluster::install(cluster.env, 1, params).await;
+    cluster.exec(0, "! systemctl cat etcd | grep /mnt/fast").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes() {
     let cluster = LabCluster::with_members(3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);

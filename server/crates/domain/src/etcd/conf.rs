@@ -9,6 +9,10 @@ pub const LOCAL_UNIT_PATH: &str = "/etc/systemd/system/etcd.service";
 pub const DROP_IN_PATH: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
 /// The name of the drop-in that keeps etcd from starting on a host that a quorum recovery excluded.
 pub const FENCE_DROP_IN: &str = "quorate-fence.conf";
+/// The name of the drop-in that overrides a member's settings. It sorts after other drop-ins, so that it overrides them.
+pub const OVERRIDE_DROP_IN: &str = "zz-quorate.conf";
+/// The name of the drop-in that keeps a member from starting without the disks of its data.
+pub const MOUNTS_DROP_IN: &str = "quorate-mounts.conf";
 /// The drop-in that removes an adopted unit's start timeout. The last name in alphabetical order takes precedence.
 pub const START_TIMEOUT_DROP_IN: &str = "zz-quorate-start-timeout.conf";
 

@@ -6,9 +6,8 @@ use super::resolve::flag_to_variable;
 use super::{
     ConfigFile, FileRole, MemberConfig, SettingChange, container, env_file, inline, manifest, text, unit, yaml,
 };
+use quorate_domain::etcd::conf::OVERRIDE_DROP_IN;
 
-/// The name of the console's override drop-in. It sorts after other drop-ins, so that it overrides them.
-const OVERRIDE_NAME: &str = "zz-quorate.conf";
 const OVERRIDE_HEADER: &str = "# Written by Quorate to override settings without editing the unit.\n";
 
 pub(super) type CandidateFiles = Vec<ConfigFile>;
@@ -183,7 +182,7 @@ impl MemberConfig {
     }
 
     fn override_file(&self) -> ConfigFile {
-        let path = format!("/etc/systemd/system/{}.d/{OVERRIDE_NAME}", self.unit);
+        let path = format!("/etc/systemd/system/{}.d/{OVERRIDE_DROP_IN}", self.unit);
         let existing = self.files.iter().find(|file| file.loaded_as == path).cloned();
         existing.unwrap_or_else(|| ConfigFile::new(FileRole::DropIn, &path, OVERRIDE_HEADER))
     }

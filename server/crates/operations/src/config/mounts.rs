@@ -1,15 +1,15 @@
 //! The drop-in that keeps a member from starting without the disks of its data. It would otherwise start empty.
 
 use super::{ConfigFile, FileRole, MemberConfig};
+use quorate_domain::etcd::conf::MOUNTS_DROP_IN;
 
-const NAME: &str = "quorate-mounts.conf";
 const HEADER: &str = "# Written by Quorate when it moved etcd's data.\n";
 const ASSERTION: &str = "AssertPathIsMountPoint=";
 const WRITABLE: &str = "ReadWritePaths=-";
 
 impl MemberConfig {
     fn mounts_file(&self) -> Option<&ConfigFile> {
-        self.files.iter().find(|file| file.name() == NAME)
+        self.files.iter().find(|file| file.name() == MOUNTS_DROP_IN)
     }
 
     fn mounts_values(&self, prefix: &str) -> Vec<String> {
@@ -35,7 +35,7 @@ impl MemberConfig {
             directories.iter().for_each(|directory| text += &format!("{WRITABLE}{directory}\n"));
         }
 
-        let path = format!("/etc/systemd/system/{}.d/{NAME}", self.unit);
+        let path = format!("/etc/systemd/system/{}.d/{MOUNTS_DROP_IN}", self.unit);
         let file = self.mounts_file().cloned().unwrap_or_else(|| ConfigFile::new(FileRole::DropIn, &path, ""));
         self.with_files(self.with_file_text(&file, text))
     }

@@ -198,7 +198,18 @@ impl<'a> Provision<'a> {
     }
 
     pub fn write_files(&self, member_host: &ProvisionHost<'_>, files: ReversibleActions) -> Lane {
-        self.guarded_lane(member_host, "write_files", member_host.no_other_etcd_guard(), files)
+        let work = self.remove_old_drop_ins(member_host).then(files);
+        self.guarded_lane(member_host, "write_files", member_host.no_other_etcd_guard(), work)
+    }
+
+    fn remove_old_drop_ins(&self, member_host: &ProvisionHost<'_>) -> ReversibleActions {
+        let old = member_host.etcd().into_iter().flat_map(EtcdFacts::member_drop_ins);
+        let unplanned = old.filter(|path| !member_host.footprint.unit_files.iter().any(|file| file == path));
+        let remove = |path: &str| {
+            let removal = ReversibleActions::run(Run::new(["rm", "-f", path]));
+            systemd::with_daemon_reload(files::back_up(path, &self.params.token).then(removal))
+        };
+        unplanned.map(remove).fold(ReversibleActions::default(), ReversibleActions::then)
     }
 
     /// Prepares for overwriting `path`: the rollback restores the existing file, or removes the file if it is new.

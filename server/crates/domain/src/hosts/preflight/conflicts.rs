@@ -75,7 +75,11 @@ fn unit_check(name: &str, etcd: &EtcdFacts, layout: &InstallLayout) -> Check {
             || path.starts_with("/usr/lib/systemd/system/")
             || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT))
     };
-    let is_own = |path: &str| path.ends_with(FENCE_DROP_IN) || path.ends_with(START_TIMEOUT_DROP_IN);
+    let is_own = |path: &str| {
+        path.ends_with(FENCE_DROP_IN)
+            || path.ends_with(START_TIMEOUT_DROP_IN)
+            || etcd.member_drop_ins().any(|own| own == path)
+    };
     let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str).filter(|path| !is_own(path));
     let foreign_drop_ins: Vec<&str> =
         drop_ins.filter(|path| *path != DROP_IN_PATH && !is_planned_unit_file(path)).collect();
@@ -163,6 +167,7 @@ mod tests {
         assert_eq!(verdict("loaded", UNIT_PATH, &[]), Pass);
         assert_eq!(verdict("loaded", UNIT_PATH, &[DROP_IN_PATH]), Pass);
         assert_eq!(verdict("loaded", UNIT_PATH, &["/etc/systemd/system/etcd.service.d/quorate-fence.conf"]), Pass);
+        assert_eq!(verdict("loaded", UNIT_PATH, &["/etc/systemd/system/etcd.service.d/quorate-mounts.conf"]), Pass);
         assert_eq!(verdict("bad-setting", UNIT_PATH, &[]), Pass, "the invalid unit is replaced");
         assert_eq!(verdict("masked", "/etc/systemd/system/etcd.service", &[]), Fail);
         assert_eq!(verdict("loaded", "/etc/systemd/system/etcd.service", &[]), Fail);
