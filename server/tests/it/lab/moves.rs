@@ -114,7 +114,7 @@ async fn soak_wait_for_patroni_can_be_skipped_before_and_during_a_removal() {
 async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_new_member() {
     let cluster = LabCluster::with_hosts(3, 2).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
-    let harden = "printf '[Service]\\nProtectSystem=strict\\nReadWritePaths=-/var/lib/etcd\\n' \
+    let harden = "printf '[Service]\\nProtectSystem=strict\\nReadWritePaths=/var/lib/etcd\\n' \
         >/etc/systemd/system/etcd.service.d/harden.conf; systemctl daemon-reload";
     for host in 0..2 {
         cluster.exec(host, &format!("{MOUNT_DISK}; {harden}")).await;

@@ -21,6 +21,16 @@ impl MemberConfig {
         self.mounts_values(ASSERTION)
     }
 
+    /// The paths in `ReadWritePaths=` without which the unit does not start, such as the data directory before a move.
+    pub(crate) fn required_writable_paths(&self) -> Vec<String> {
+        let (paths, _) = self.directives().directives.remove("ReadWritePaths").unwrap_or_default();
+        paths
+            .split_whitespace()
+            .filter(|path| path.starts_with('/') && !path.contains('%'))
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// Requires exactly `mounts`, and lets a unit with a read-only file system write to `directories`.
     pub(crate) fn with_mounts(&self, mounts: &[String], directories: &[String]) -> Result<Self, String> {
         let mut text = format!("{HEADER}[Unit]\n");

@@ -148,7 +148,9 @@ impl Template {
             .collect();
         let mut leaf_dirs = vec![(data_dir.as_str(), self.data_dir.as_str())];
         leaf_dirs.extend(referenced_files.iter().map(|(translated, original)| (parent(translated), parent(original))));
+        let writable = config.required_writable_paths();
         let unchanged = [parent(&config.binary), config.working_directory.as_str()];
+        let unchanged = unchanged.into_iter().chain(writable.iter().map(String::as_str));
         leaf_dirs.extend(files.iter().map(|file| parent(&file.path)).chain(unchanged).map(|dir| (dir, dir)));
         // Sorted by path, so parents come first.
         let mut directories = BTreeMap::new();

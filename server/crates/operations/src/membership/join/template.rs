@@ -154,7 +154,8 @@ impl Template {
         files.extend(config.files().iter().map(|file| file.loaded_as.clone()).chain([config.binary.clone()]));
         let leaf_dirs =
             files.iter().map(|file| parent(file)).chain([self.data_dir.as_str(), config.working_directory.as_str()]);
-        distinct(leaf_dirs.flat_map(ancestors).map(str::to_owned))
+        let writable = config.required_writable_paths();
+        distinct(leaf_dirs.chain(writable.iter().map(String::as_str)).flat_map(ancestors).map(str::to_owned))
     }
 
     /// Maps each DNS name that the template advertises to a name that resolves to the new member on all `peers`.
