@@ -4,6 +4,7 @@ use super::cluster::LabCluster;
 use super::patroni::{PATRONI_ETCD_LOGIN, Patroni};
 use super::writer::BackgroundWriter;
 use super::{LabEnv, TIMEOUT};
+use futures::future::join_all;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::VERSION;
 use quorate_testkit::json::{ReplyExt, ValueExt, failed_checks};
@@ -73,13 +74,27 @@ async fn soak_patroni_keeps_its_primary_through_a_move_with_tls_and_authenticati
         .assert_success();
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
 
-    // Patroni starts with the member that leaves last.
     let issued = app.post(&format!("/clusters/{}/client-certificates", cluster.id), json!({"name": "patroni"})).await;
-    let endpoint = [format!("https://{}:2379", cluster.host(2).address)];
+    let endpoint = [format!("https://{}:2379", cluster.host(0).address)];
     let mut patroni = Patroni::start_with_tls(Patroni::pypi_bin_dir(lab), &endpoint, &issued).await;
 
-    let operation = app.run_until("waiting", "move_members", cluster.move_params(3..6)).await;
+    // Patroni chooses its member at random, and may keep an idle connection to the first. Its member leaves last.
+    let mut old = Vec::from_iter(&lab.hosts()[..3]);
+    old.sort_by_key(|host| patroni.uses(&host.address));
+    assert!(patroni.uses(&old[2].address));
+    let mut params = cluster.move_params(3..6);
+    params["leaving"] = json!(join_all(old.iter().map(|host| cluster.member_id(host))).await);
+
+    let operation = app.run_until("waiting", "move_members", params).await;
     let endpoints: Vec<String> = cluster.get("/move").await["endpoints"].items().map(text).collect();
+    for host in &lab.hosts()[3..5] {
+        lab.partition(host, &old).await;
+    }
+    patroni.assert_primary_uninterrupted().await;
+    for host in &lab.hosts()[3..5] {
+        lab.heal(host).await;
+    }
+
     app.apply_action(&operation, "proceed").await;
     cluster.wait_for_output(&operation, "s left").await;
     let detail = app.wait_until_paused_or_ended(&operation, std::time::Duration::from_secs(600)).await;

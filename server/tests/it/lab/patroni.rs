@@ -120,6 +120,12 @@ impl Patroni {
         until(TIMEOUT, "Patroni pauses", async || self.log().contains("PAUSE:")).await;
     }
 
+    /// Whether Patroni has a connection to the member at this address.
+    pub(super) fn uses(&self, address: &str) -> bool {
+        let pid = self.patroni_process.as_ref().expect("Patroni runs").id();
+        run(Command::new("ss").args(["-Htnp", "state", "established", "dst", address])).contains(&format!("pid={pid},"))
+    }
+
     pub(super) fn signal(&self, name: &str) {
         let pid = self.patroni_process.as_ref().expect("Patroni runs").id();
         run(Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]));

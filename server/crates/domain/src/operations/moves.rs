@@ -16,7 +16,7 @@ pub struct MoveMembersParams {
     pub cluster: ClusterId,
     /// The new members, one for each member that leaves.
     pub members: Vec<InstallMember>,
-    /// The members that leave; empty for all members.
+    /// The members that leave, in this order; empty for all members.
     #[serde(default)]
     pub leaving: Vec<MemberId>,
     /// Source of the binaries, with the same default as in `add_member`.

@@ -20,6 +20,7 @@ use quorate_domain::operations::plan::Confirmation;
 use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::plural::{join_with_and, pluralize};
 use quorate_remote::Command;
+use std::collections::HashSet;
 use std::time::Duration;
 
 const KIND: OperationKind = OperationKind::MoveMembers;
@@ -61,8 +62,11 @@ fn complete_leaving(context: &PlanningContext, params: &mut MoveMembersParams) -
     for id in &params.leaving {
         context.find_member("leaving", *id)?;
     }
-    let ids = context.members.iter().map(|member| member.listed.id);
-    params.leaving = ids.filter(|id| params.leaving.is_empty() || params.leaving.contains(id)).collect();
+    if params.leaving.is_empty() {
+        params.leaving = context.members.iter().map(|member| member.listed.id).collect();
+    }
+    let mut seen = HashSet::new();
+    params.leaving.retain(|id| seen.insert(*id));
 
     if params.members.len() != params.leaving.len() {
         let hosts = pluralize(params.leaving.len() as u64, "host");
@@ -71,10 +75,11 @@ fn complete_leaving(context: &PlanningContext, params: &mut MoveMembersParams) -
     Ok(())
 }
 
-/// The members that are down come first, because their removal costs no fault tolerance.
+/// The members that are down come first, because their removal costs no fault tolerance. The others keep
+/// the order of `ids`.
 fn leaving_members<'a>(context: &'a PlanningContext, ids: &[MemberId]) -> Vec<&'a ClusterMember> {
     let mut members: Vec<_> = context.members.iter().filter(|member| ids.contains(&member.listed.id)).collect();
-    members.sort_by_key(|member| member.state.healthy);
+    members.sort_by_key(|member| (member.state.healthy, ids.iter().position(|id| *id == member.listed.id)));
     members
 }
 
@@ -248,6 +253,13 @@ pub(crate) mod tests {
         let point = plan.point_of_no_return.unwrap() as usize;
         assert_eq!([key(point - 1), key(point)], ["lead", "remove_lab1"]);
         assert_eq!(final_names(&plan), ["lab4", "lab5", "lab6"]);
+    }
+
+    #[test]
+    fn members_leave_once_and_in_the_requested_order() {
+        let plan = plan_for(&[3, 1, 3], &[4, 5]).unwrap();
+        let removals = plan.steps.iter().filter_map(|step| step.key.strip_prefix("remove_lab"));
+        assert_eq!(Vec::from_iter(removals), ["3", "1"]);
     }
 
     #[test]
