@@ -219,3 +219,29 @@ async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     cluster.run("renew_certificates", change("remove_names", "lb.example")).await;
     assert!(!cluster.exec(0, &script).await.contains("lb.example"));
 }
+
+/// Moves the data and the WAL of an adopted member, and then the member.
+async fn move_twice(layout: &str) {
+    let cluster = LabCluster::adopted(layout, 2, 1).await;
+    cluster.import_ca().await;
+    cluster.env.etcdctl(0, "put kept yes").await;
+    cluster.exec(0, MOUNT_DISK).await;
+
+    let params = json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "wal_dir": "/mnt/fast/wal"});
+    cluster.run("move_data", params).await;
+    cluster.exec(0, "ls /srv/disk/wal/*.wal /srv/disk/etcd/member/snap/db").await;
+
+    cluster.run_and_proceed("move_members", cluster.move_params(1..2)).await;
+    assert_eq!(cluster.env.etcdctl(1, "get kept --print-value-only").await, "yes\n");
+    cluster.wait_healthy(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_moves_work_with_tls_a_login_a_separate_wal_and_linked_data() {
+    move_twice("env-tls+fast+login+wal-dir+data-link").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_moves_work_with_flags_and_a_mounted_data_directory() {
+    move_twice("flags+data-mount").await;
+}
