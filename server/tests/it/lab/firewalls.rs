@@ -45,12 +45,17 @@ async fn soak_ports_are_opened_for_members_and_closed_when_they_leave() {
     assert_unchanged().await;
 
     cluster.env.lab.heal(&hosts[2]).await;
-    cluster.run("add_member", add).await;
+    cluster.run("add_member", add.clone()).await;
     assert!(cluster.exec(2, UFW_RULES).await.contains("192.0.2.0/24"));
     cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
     cluster.wait_healthy(3).await;
     cluster.remove_member(&hosts[2]).await;
     assert_unchanged().await;
+
+    add["leaving"] = json!([cluster.member_id(&hosts[1]).await]);
+    cluster.run_and_proceed("move_members", add).await;
+    let moved = cluster.exec(0, FIREWALLD_RULES).await;
+    assert!(moved.contains(&hosts[2].address) && !moved.contains(&hosts[1].address), "{moved}");
 
     cluster.run("uninstall_cluster", cluster.params()).await;
     assert_eq!((cluster.exec(0, FIREWALLD_RULES).await.trim(), cluster.exec(1, UFW_RULES).await), ("", own_rules));
