@@ -7,7 +7,7 @@ use serde_json::json;
 
 const DENIALS: &str = "grep 'avc: *denied' /var/log/audit/audit.log || true";
 
-async fn life_cycle(data_dir: &str) -> LabCluster {
+async fn install(data_dir: &str) -> LabCluster {
     let env = LabEnv::unauthorized(2, &[]).await;
     env.lab.use_vm(&env.lab.hosts()[0]).await;
     let env = env.register_hosts("ops").await;
@@ -17,8 +17,11 @@ async fn life_cycle(data_dir: &str) -> LabCluster {
         env.app.plan("install_cluster", env.install_params_with(&json!({"allow_selinux_enforcing": false}))).await;
     assert_eq!(refusing["checks"].find_by("name", "selinux")["verdict"], "fail");
     let params = env.install_params_with(&json!({"scheme": "https", "reach": "direct", "data_dir": data_dir}));
-    let cluster = LabCluster::install(env, 1, params).await;
+    LabCluster::install(env, 1, params).await
+}
 
+async fn life_cycle(data_dir: &str) -> LabCluster {
+    let cluster = install(data_dir).await;
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"flags": {"max-wals": "7"}}})).await;
     let snapshot = cluster.take_verified_snapshot_id().await;
     cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
@@ -58,4 +61,17 @@ async fn soak_custom_data_directory_causes_no_denial_and_a_clock_step_is_reporte
 
     cluster.run("uninstall_cluster", cluster.params()).await;
     assert_eq!(cluster.exec(0, DENIALS).await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_moved_data_has_the_labels_of_its_new_place() {
+    let cluster = install("/var/lib/etcd").await;
+    cluster.exec(0, "mkdir /srv/disk /data && mount --bind /srv/disk /data && restorecon /data").await;
+
+    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/data/etcd", "wal_dir": "/data/wal"})).await;
+    assert_eq!(cluster.exec(0, DENIALS).await, "");
+    assert_eq!(
+        cluster.exec(0, "restorecon -nvR /data/etcd/member /data/wal /etc/systemd/system/etcd.service.d").await,
+        ""
+    );
 }
