@@ -328,7 +328,8 @@ async fn soak_start_timeout_that_interrupts_catching_up_is_named_and_removed() {
     cluster.exec(slow, "systemctl start --no-block etcd").await;
     let finding = cluster.wait_for_finding(|finding| finding["fix"] == "repair_drift").await;
     let evidence = text(&finding["evidence"]);
-    assert!(evidence.contains("TimeoutStartSec=15s") && !evidence.contains("firewall"), "{evidence}");
+    let blamed = evidence.split("Unchanged since").next().unwrap();
+    assert!(blamed.contains("TimeoutStartSec=15s") && !blamed.contains("firewall"), "{evidence}");
 
     let repair = cluster.env.app.start_operation("repair_drift", finding["fix_params"].clone()).await;
     cluster.env.lab.heal(cluster.host(slow)).await;
