@@ -2,7 +2,9 @@
 
 use crate::own_failures;
 use etcd_client::Channel as AnyChannel;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Frame;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -47,13 +49,21 @@ impl Service<Request<Body>> for Connection {
         let (url, uri) = (self.url.clone(), request.uri().clone());
         let response = Service::call(&mut self.channel, request);
         Box::pin(async move {
+            let record = move |fields: &HeaderMap| {
+                let code = fields.get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
+                if let Some(code) = code.filter(|code| *code != Code::Ok) {
+                    own_failures::record(&url, uri.path(), code);
+                }
+            };
+
+            // The status of a failed unary request is in the headers, but in the trailers on a port with TLS.
             let response = response.await?;
-            // A failed unary request has no body, so its status is in the headers.
-            let code = response.headers().get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
-            if let Some(code) = code.filter(|code| *code != Code::Ok) {
-                own_failures::record(&url, uri.path(), code);
-            }
-            Ok(response)
+            record(response.headers());
+            let inspect = move |frame: Frame<_>| {
+                frame.trailers_ref().into_iter().for_each(&record);
+                frame
+            };
+            Ok(response.map(|body| Body::new(body.map_frame(inspect))))
         })
     }
 }

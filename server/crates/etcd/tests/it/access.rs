@@ -63,6 +63,8 @@ async fn logs_in_on_demand_and_again_after_a_restart() {
     let error = anonymous.canary_put(KEY, b"1", CALL_TIMEOUT).await.expect_err("no login");
     assert!(matches!(error, EtcdError::Refused { .. }), "{error}");
     let client = etcd.client(&etcd.root_credentials());
+    let failures = quorate_etcd::own_failures(&anonymous.endpoint().url);
+    assert!(failures.keys().any(|(method, _)| method == "Put"), "{failures:?}");
     client.canary_put(KEY, b"1", CALL_TIMEOUT).await.expect("put with a login");
     assert_eq!(client.members(Consistency::Linearizable, CALL_TIMEOUT).await.expect("list").members.len(), 1);
     assert!(anonymous.snapshot(CALL_TIMEOUT).await.is_err(), "a snapshot needs the root role");
