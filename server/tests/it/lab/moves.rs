@@ -177,6 +177,27 @@ async fn soak_new_cluster_does_not_need_the_disk_of_an_uninstalled_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_running_and_stopped_members_leave_a_full_disk() {
+    let cluster = LabCluster::with_members(3).await;
+    let move_one = async |host: usize, directory: &str| {
+        let members = [cluster.member_id(cluster.host(host)).await];
+        cluster.run("move_data", json!({"cluster": cluster.id, "members": members, "data_dir": directory})).await;
+    };
+    for (host, healthy, script) in [(0, 3, "true"), (1, 2, "systemctl stop etcd")] {
+        cluster
+            .exec(host, &format!("{MOUNT_DISK}; mkdir /mnt/small; mount -t tmpfs -o size=300m none /mnt/small"))
+            .await;
+        move_one(host, "/mnt/small/etcd").await;
+        let fill = "cat /dev/zero >/mnt/small/filler; truncate --size=-1M /mnt/small/filler";
+        cluster.exec(host, &format!("{fill}; {script}")).await;
+        cluster.wait_for_voters(healthy, 3).await;
+
+        move_one(host, "/mnt/fast/etcd").await;
+        cluster.wait_healthy(3).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes() {
     let cluster = LabCluster::with_members(3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);

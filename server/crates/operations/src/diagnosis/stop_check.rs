@@ -24,6 +24,7 @@ fn tolerated_causes(kind: OperationKind) -> Vec<CauseKind> {
         K::UpgradeCluster | K::DowngradeCluster => vec![CauseKind::Binary],
         K::UpdateMemberUrls | K::EnableTls => vec![CauseKind::Listener, CauseKind::Address, CauseKind::Certificate],
         K::RotateCa | K::RenewCertificates => vec![CauseKind::Certificate, CauseKind::CertificateExpired],
+        K::MoveData => vec![CauseKind::Disk],
         K::RepairDrift => {
             vec![CauseKind::HarmfulSetting, CauseKind::Listener, CauseKind::DataDirectory, CauseKind::Permissions]
         }

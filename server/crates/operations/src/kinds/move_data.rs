@@ -136,9 +136,6 @@ impl<'a> Move<'a> {
         if self.transfers.is_empty() {
             return Ok(());
         }
-        if !self.member.state.healthy {
-            return Err("the member is not healthy".into());
-        }
         let (name, config) = (self.member.name(), self.new_config()?);
 
         plan.checks.push(membership::restart_check(context, self.member));
@@ -268,13 +265,16 @@ impl<'a> Move<'a> {
     }
 
     fn start_lane(&self, context: &PlanningContext) -> Lane {
-        let (service, (_, restart)) = (self.member.service(), membership::guarded_restart(context, self.member));
+        // A member that a full disk has stopped must work on the new one.
+        let (service, mut down) = (self.member.service(), context.down_member_names());
+        down.retain(|name| *name != self.member.name());
+        let restart = membership::restart_actions(&context.target(), &down, self.member);
         let copies = self
             .transfers
             .iter()
             .map(|transfer| transfer.run("copy", [&transfer.to.files, &transfer.from.aside], self.owner()));
 
-        let actions = [service.release_hold(), restart].concat();
+        let actions = [service.release_hold(), vec![service.reset_failure()], restart].concat();
         let undo = [self.guarded(context, Vec::new()), self.hold_and_stop(), copies.collect()].concat();
         Lane {
             diagnose: vec![service.log_tail_command()],
