@@ -58,7 +58,7 @@ async fn inspect<'a>(member: &'a ClusterMember, params: &MoveDataParams) -> Resu
     let mut planned = Move::new(member, params)?;
     let host = member.connection.as_ref().ok_or("host not connected")?;
     for transfer in &mut planned.transfers {
-        transfer.inspect(host).await?;
+        transfer.inspect(host, &planned.config.user).await?;
     }
     Ok(planned)
 }

@@ -64,6 +64,8 @@ pub(super) struct Disk {
     pub needed: u64,
     pub free: u64,
     pub has_files: bool,
+    /// Whether others have files in the configured directory, which only etcd may read after the move.
+    pub is_shared: bool,
     pub is_mounted_at_boot: bool,
     pub is_in_memory: bool,
     pub mount_point: String,
@@ -71,7 +73,9 @@ pub(super) struct Disk {
 
 impl Disk {
     fn parse(line: &str) -> Option<Self> {
-        let [needed, free, files, kind, at_boot, mount_point] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        let [needed, free, files, foreign, kind, at_boot, mount_point] =
+            line.split_whitespace().collect::<Vec<_>>()[..]
+        else {
             return None;
         };
         // systemd would interpret other characters in a unit.
@@ -79,6 +83,7 @@ impl Disk {
             needed: needed.parse().ok()?,
             free: free.parse().ok()?,
             has_files: files != "0",
+            is_shared: foreign != "0",
             is_mounted_at_boot: at_boot == "yes",
             is_in_memory: matches!(kind, "tmpfs" | "ramfs"),
             mount_point: mount_point.to_owned(),
@@ -87,8 +92,8 @@ impl Disk {
 }
 
 impl Transfer {
-    pub async fn inspect(&mut self, host: &Host) -> Result<(), CallError> {
-        let command = Command::script(INSPECT_SCRIPT, &[self.from.files.as_str(), self.to.files.as_str()]);
+    pub async fn inspect(&mut self, host: &Host, user: &str) -> Result<(), CallError> {
+        let command = Command::script(INSPECT_SCRIPT, &[self.from.files.as_str(), &self.to.files, &self.to.root, user]);
         let output = host.run_ok(command.root()).await?;
         self.disk =
             Disk::parse(&output.text()).ok_or_else(|| format!("cannot identify the disk of {}", self.to.root))?;
@@ -101,6 +106,12 @@ impl Transfer {
         let space = format!("{} to copy, {} free on {mount_point}", format_bytes(needed), format_bytes(*free));
         let (verdict, message, advice) = if self.disk.has_files {
             (Verdict::Fail, format!("{} already has files", self.to.files), "Choose an empty or new directory")
+        } else if self.disk.is_shared {
+            (
+                Verdict::Fail,
+                format!("{root} has other files, which only etcd could then read"),
+                "Choose a new directory in it",
+            )
         } else if *free < needed {
             (Verdict::Fail, space, "Free some space, or use a larger disk")
         } else if mount_point == "/" {
@@ -158,6 +169,20 @@ mod tests {
         assert_eq!(moved(("/a", None), ("/b", None)), ["/b/member/snap", "/b/member/wal"]);
         assert_eq!(moved(("/a", Some("/w")), ("/b", Some("/w"))), ["/b/member/snap"]);
         assert_eq!(moved(("/a", None), ("/a", Some("/w"))), ["/w"]);
+    }
+
+    #[test]
+    fn directory_with_the_files_of_others_is_shared() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_str().unwrap();
+        let is_shared_with = |name: &str| {
+            fs::create_dir(directory.path().join(name)).unwrap();
+            let arguments = ["-c", INSPECT_SCRIPT, "inspect", root, root, root, "etcd"];
+            let output = std::process::Command::new("sh").args(arguments).output().unwrap();
+            Disk::parse(&String::from_utf8(output.stdout).unwrap()).unwrap().is_shared
+        };
+        assert!(!is_shared_with("lost+found"));
+        assert!(is_shared_with("pgdata"));
     }
 
     #[test]
