@@ -2,7 +2,7 @@
 
 use super::remove_member;
 use crate::context::Planner;
-use crate::effect::{Effect, MemberCall, MemberRef};
+use crate::effect::{Condition, Effect, MemberCall, MemberRef};
 use crate::error::PlanError;
 use crate::firewall::final_members;
 use crate::membership::join::{self, JoinPlan, JoinRequest};
@@ -168,7 +168,13 @@ fn index_after_promotions(steps: &[Step], count: usize) -> usize {
 /// The wait can last for days, so the members must agree again before the next one joins.
 fn wait_step(context: &PlanningContext, joining: &JoinPlan, joined: usize, old: &[String]) -> Step {
     let target = joining.target(context, joined);
-    let actions = vec![membership::wait_for_agreement(&target, &context.down_member_names())];
+    let down = context.down_member_names();
+    let new_members_agree = membership::wait_for_agreement(&target, &[&down[..], old].concat());
+
+    let condition = Condition::MembersAgree { cluster: target.clone(), down };
+    let otherwise = "an old member does not respond. Start it and retry, or remove it on the cluster's page, which ends \
+                     this move and keeps the new members";
+    let actions = vec![new_members_agree, Effect::Guard { condition, otherwise: otherwise.into() }.into()];
     let lane = Lane::new(target.location(), ReversibleActions { actions, undo: Vec::new() });
 
     let prompt = format!(
