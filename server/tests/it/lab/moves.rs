@@ -117,7 +117,8 @@ async fn soak_wait_for_patroni_can_be_skipped_before_and_during_a_removal() {
     let operation = cluster.env.app.start_operation("remove_member", params.clone()).await;
     cluster.wait_for_output(&operation, "s left").await;
     params["skip_patroni_wait"] = json!(true);
-    assert!(!cluster.plan("remove_member", params).await["steps"].to_string().contains("Patroni"));
+    let plan = cluster.plan("remove_member", params).await;
+    assert!(!plan["steps"].to_string().contains("Patroni") && plan["warnings"].to_string().contains("does not wait"));
 
     cluster.env.app.apply_action(&operation, "cancel").await;
     cluster.env.app.wait_and_assert_state(&operation, "stuck").await;

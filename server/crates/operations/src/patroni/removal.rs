@@ -32,7 +32,10 @@ impl Planner {
         let known = self.clusters.last_known_members(&id);
         let is_down =
             |leaving: &MemberRef| known.iter().any(|member| Some(member.id) == leaving.id && member.poll_failed());
-        let Some(index) = wait_index(&plan.steps, is_down).filter(|_| !skips) else { return };
+        let Some(index) = wait_index(&plan.steps, is_down) else { return };
+        if skips {
+            return plan.warnings.push("The removal does not wait for Patroni, which can demote its primary.".into());
+        }
 
         let members: Vec<String> = final_members(plan).into_iter().flatten().map(|member| member.name).collect();
         let left = removal::seconds_left(&known, &members, seconds, self.environment.now()).unwrap_or(seconds.into());
