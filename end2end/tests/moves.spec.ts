@@ -40,6 +40,11 @@ test("a member moves to another host, and then its data to another disk @soak", 
   await open(page, `/clusters/${id}/maintenance`);
   await page.getByRole("link", { name: "Move the data…" }).click();
   await page.getByLabel("New data directory").fill(" /mnt/etcd/data/");
+  const member = page.getByRole("region", { name: "Members" }).getByRole("checkbox");
+  await member.uncheck();
+  await page.getByRole("button", { name: "Review the plan" }).click();
+  await expect(page.getByText("Select at least one member")).toBeVisible();
+  await member.check();
   await reviewAndStart(page, "move-data");
   await expectOutcome(page.getByText("Done and verified"), 120_000);
 

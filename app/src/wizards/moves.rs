@@ -31,17 +31,25 @@ impl MemberChoice {
     fn selected(self) -> Result<Vec<MemberId>, Vec<FieldError>> {
         let members = self.0.get_value().into_iter();
         let ids: Vec<MemberId> = members.filter(|(_, _, checked)| checked.get_untracked()).map(|(id, ..)| id).collect();
-        let error = FieldError { field: String::new(), message: "Select at least one member".into() };
+        let error = FieldError { field: "selection".into(), message: "Select at least one member".into() };
         if ids.is_empty() { Err(vec![error]) } else { Ok(ids) }
     }
 
-    fn view(self, cluster: &str) -> AnyView {
+    fn view(self, task: RequestTask, cluster: &str) -> AnyView {
         let choice = |(id, name, checked): (MemberId, String, RwSignal<bool>)| {
             view! { <CheckBox label=name name=format!("member-{id}") value=checked/> }.boxed()
         };
         let (title, choices) =
             (format!("Members of {cluster}"), Vec::from_iter(self.0.get_value().into_iter().map(choice)));
-        view! { <section class="panel" aria-label="Members"><h2>{title}</h2>{choices}</section> }.boxed()
+        let error = task.field_error("selection");
+        view! {
+            <section class="panel" aria-label="Members">
+                <h2>{title}</h2>
+                {choices}
+                <p class="field-error" aria-live="polite">{move || error.get()}</p>
+            </section>
+        }
+        .boxed()
     }
 }
 
@@ -72,7 +80,7 @@ pub(crate) fn MoveMembers() -> AnyView {
         };
         form_or_review(plan, "Move", move || {
             let fields = view! {
-                {leaving.view(&name)}
+                {leaving.view(task, &name)}
                 <section class="panel" aria-label="Hosts">
                     <h2>"New hosts"</h2>
                     <p class="muted">"Select one host for each member that moves."</p>
@@ -118,7 +126,7 @@ pub(crate) fn MoveData() -> AnyView {
                     <Field label="New data directory" name="data_dir" mono=true value=data error=task.field_error("data_dir") hint="For example /mnt/etcd/data."/>
                     <Field label="New WAL directory" name="wal_dir" mono=true value=wal error=task.field_error("wal_dir") hint="Only for a WAL on a disk of its own."/>
                 </section>
-                {members.view(&name)}
+                {members.view(task, &name)}
             };
             wizard_form(task, fields.into_any(), move || request_plan(task, request(), plan))
         })
