@@ -236,13 +236,26 @@ fn plan_request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequ
 
 /// Requests a plan. Validation errors appear at the fields of `task`'s form.
 fn request_plan(task: RequestTask, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
-    task.run(move || async move {
-        let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
-        let response = rpc::operations::plan(request).await?;
-        // The page may have been unmounted by now.
-        let _ = plan.try_set(Some(response));
-        Ok(())
+    task.run(move || fetch_plan(request, plan));
+}
+
+/// Replaces the plan after a change of its options, even while an earlier plan is still being made.
+fn update_plan(task: RequestTask, request: PlanRequest, plan: RwSignal<Option<PlanView>>) {
+    task.reload(move || {
+        let _ = plan.try_set(None);
+        fetch_plan(Ok(request), plan)
     });
+}
+
+async fn fetch_plan(
+    request: Result<PlanRequest, Vec<FieldError>>,
+    plan: RwSignal<Option<PlanView>>,
+) -> Result<(), AppError> {
+    let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
+    let response = rpc::operations::plan(request).await?;
+    // The page may have been unmounted by now.
+    let _ = plan.try_set(Some(response));
+    Ok(())
 }
 
 /// The page for an operation kind that has no form. The browser requests the plan immediately, because server-side

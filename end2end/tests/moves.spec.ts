@@ -53,3 +53,17 @@ test("a member moves to another host, and then its data to another disk @soak", 
   await expect(page.locator(".cluster-health")).toHaveText("Healthy: 1 of 1 voters, can lose 0");
   expect(onHost(next.number, "ls /srv/disk/data/member").split(/\s+/)).toEqual(["snap", "wal", ""]);
 });
+
+test("a renewal's plan follows the names in its form @soak", async ({ page, console: server, wipedHosts }) => {
+  const hosts = await server.api.addLabHosts([wipedHosts[0].number]);
+  await server.api.install("demo", hosts, { scheme: "https" });
+  const { id } = await server.api.healthy("demo", 1);
+  await logIn(page, server.logins.admin);
+
+  await open(page, `/clusters/${id}/change/renew_certificates/all`);
+  await expect(reviewPart(page, "Way back")).toBeVisible({ timeout: 60_000 });
+  await page.getByLabel("Names to add").fill("late.example");
+  await page.getByLabel("Names to add").blur();
+  await expect(page.getByRole("main")).toContainText("late.example", { timeout: 60_000 });
+  await shotsWideAndNarrow(page, "renew-names");
+});

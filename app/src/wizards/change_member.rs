@@ -6,7 +6,7 @@ use crate::data::{BoxedView, memo};
 use crate::kinds::{self, EntryPoint};
 use crate::navigate::Navigator;
 use crate::pages::{not_found_error, path_id, path_param};
-use crate::wizards::{plan_signal, request_plan, review_page};
+use crate::wizards::{plan_signal, request_plan, review_page, update_plan};
 use leptos::prelude::*;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
@@ -47,10 +47,7 @@ pub(crate) fn ChangeMember() -> AnyView {
 /// Plans a removal again without its wait for Patroni, if it has one.
 fn patroni_wait_button(task: RequestTask, mut request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
     request.params["skip_patroni_wait"] = json!(true);
-    let skip = Callback::new(move |()| {
-        plan.set(None);
-        request_plan(task, Ok(request.clone()), plan);
-    });
+    let skip = Callback::new(move |()| update_plan(task, request.clone(), plan));
 
     let waits = memo(move || {
         plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == "patroni_wait"))
@@ -73,11 +70,13 @@ fn certificate_form(task: RequestTask, request: PlanRequest, plan: RwSignal<Opti
         for (field, names) in [("add_names", added), ("remove_names", removed)] {
             request.params[field] = names.get_untracked().replace(',', " ").split_whitespace().collect();
         }
-        plan.set(None);
-        request_plan(task, Ok(request), plan);
+        update_plan(task, request, plan);
     };
+
+    // Leaving a changed field updates the plan, so that Renew never runs a plan without that change.
+    let update = submit.clone();
     view! {
-        <form class="form plan-options" on:submit=prevent_default(submit)>
+        <form class="form plan-options" on:submit=prevent_default(submit) on:change=move |_| update()>
             <Field label="Lifetime in days" name="lifetime_days" value=days error=task.field_error("lifetime_days") placeholder="365" hint="Automatic renewals, CA rotations and address changes keep this lifetime."/>
             <Field label="Names to add" name="add_names" mono=true value=added error=task.field_error("add_names") hint="DNS names or addresses, such as a load balancer's."/>
             <Field label="Names to remove" name="remove_names" mono=true value=removed error=task.field_error("remove_names")/>
@@ -98,8 +97,7 @@ fn reboot_options_form(task: RequestTask, request: PlanRequest, plan: RwSignal<O
         }
         request.params["accept"] =
             risks.iter().filter(|(_, accepted)| accepted.get_untracked()).map(|(risk, _)| risk.name()).collect();
-        plan.set(None);
-        request_plan(task, Ok(request), plan);
+        update_plan(task, request, plan);
     };
 
     let is_offered = move |(risk, accepted): &(RebootRisk, RwSignal<bool>)| {
