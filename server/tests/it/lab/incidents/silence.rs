@@ -17,7 +17,8 @@ impl LabCluster {
     }
 
     /// Writes seven keys to the second and third member, and cuts their power once the console has polled the result.
-    async fn write_and_lose_the_majority(&self) {
+    /// Returns their revision.
+    async fn write_and_lose_the_majority(&self) -> String {
         let script = "for i in $(seq 7); do /root/client/etcdctl put /late/$i x -w json; done | tail -n 1";
         let response: Value = serde_json::from_str(&self.exec(1, script).await).expect("a JSON response");
         let revision = response["header"]["revision"].to_string();
@@ -26,11 +27,17 @@ impl LabCluster {
         for index in [1, 2] {
             self.env.lab.kill(self.host(index)).await;
         }
+        revision
     }
 
-    async fn assert_recovery_loses_seven_revisions(&self) {
+    /// The count is a lower bound, which each uncommitted entry in the survivor's WAL reduces.
+    async fn assert_recovery_loses(&self, revision: &str) {
         let plan = self.plan("rescue_cluster", json!({"cluster": self.id, "unfenced": &self.env.host_ids[1..]})).await;
-        assert!(plan["warnings"].to_string().contains("loses at least 7 revisions"), "{:#}", plan["warnings"]);
+        let warnings = plan["warnings"].to_string();
+        assert!(
+            warnings.contains(&format!("observed revision {revision}; ")) && warnings.contains("loses at least"),
+            "{warnings}"
+        );
     }
 
     async fn wait_for_alert(&self, code: &str) {
@@ -201,8 +208,8 @@ async fn soak_recovery_plan_counts_the_last_polled_writes_of_the_lost_members() 
     let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
     cluster.exec(0, "systemctl stop etcd").await;
     cluster.wait_for_voters(2, 3).await;
-    cluster.write_and_lose_the_majority().await;
-    cluster.assert_recovery_loses_seven_revisions().await;
+    let revision = cluster.write_and_lose_the_majority().await;
+    cluster.assert_recovery_loses(&revision).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,7 +224,7 @@ async fn soak_recovery_pauses_if_the_lost_members_accepted_writes_while_it_waite
 
     join_all([1, 2].map(|index| lab.start(cluster.host(index)))).await;
     cluster.wait_for_finding(|finding| text(&finding["evidence"]).contains("have quorum again")).await;
-    cluster.write_and_lose_the_majority().await;
+    let revision = cluster.write_and_lose_the_majority().await;
 
     app.apply_action(&operation, "proceed").await;
     let detail = app.wait_and_assert_state(&operation, "stuck").await;
@@ -230,7 +237,7 @@ async fn soak_recovery_pauses_if_the_lost_members_accepted_writes_while_it_waite
     assert!(text(&detail["summary"]["reason"]).contains("returned with newer data"), "{}", detail["summary"]);
 
     app.roll_back(&operation).await;
-    cluster.assert_recovery_loses_seven_revisions().await;
+    cluster.assert_recovery_loses(&revision).await;
     cluster.recover_quorum_with_first_hosts(1).await;
     cluster.wait_healthy(1).await;
 }
