@@ -40,12 +40,19 @@ async function byConsole({ api, hosts }) {
   return { took, gap };
 }
 
+/** Removing the leader would stop writes for an election, and fail the script's test write. */
+function transferLeadership() {
+  const etcdctl = `etcdctl --endpoints ${ALL.map((number) => `http://${addressOf(number)}:2379`).join(",")}`;
+  onHost(NEW[0], `${etcdctl} move-leader "$(${etcdctl} member list | grep -F ${addressOf(NEW[0])}:2380 | cut -d, -f1)"`);
+}
+
 function byScript() {
   script("install-by-hand.sh", "bench", "new", OLD.map((number) => `lab${number}=http://${addressOf(number)}:2380`).join(","), ...OLD);
   fill();
 
   const begun = performance.now();
   NEW.forEach((number, index) => script("members-by-hand.sh", "add", number, ALL.slice(0, 3 + index).join(" ")));
+  transferLeadership();
   OLD.forEach((number, index) => script("members-by-hand.sh", "remove", number, ALL.slice(index + 1).join(" ")));
   return (performance.now() - begun) / 1000;
 }
