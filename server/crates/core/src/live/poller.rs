@@ -457,12 +457,12 @@ impl Poller {
         if let Some(record) = inputs.record.filter(|new| *new != self.record) {
             // etcd remains the source of truth for membership. The next member list is matched to hosts using the new
             // record.
-            let token_changed = record.token != self.record.token;
+            let known = Vec::from_iter(self.slots.iter().map(|slot| slot.member.config.clone()));
+            let is_list_invalid = record.token != self.record.token || drops_all_voters(&self.record, &record, &known);
             self.record = record;
             self.list.requested_at = None;
-            if token_changed {
-                // After a restore or quorum recovery, the old member list is invalid, and too few old members may
-                // remain to report that.
+            if is_list_invalid {
+                // After a restore, a quorum recovery or a move, too few old members may remain to report the new list.
                 let members = self.record.members.clone();
                 self.slots =
                     members.iter().map(|m| self.new_slot(KnownMember::from_record(m, &self.record.token))).collect();
@@ -575,6 +575,15 @@ impl Poller {
 
 fn address(config: &KnownMember) -> MemberAddress {
     MemberAddress { name: config.name.clone(), host: config.host.clone(), client_urls: config.client_urls.clone() }
+}
+
+/// Whether the change from `old` to `new` removes the last of the `known` voters, as a move can do between two polls.
+fn drops_all_voters(old: &ClusterRecord, new: &ClusterRecord, known: &[KnownMember]) -> bool {
+    let has_voter = |record: &ClusterRecord| {
+        let mut voters = known.iter().filter(|member| member.role == MemberRole::Voter);
+        voters.any(|voter| record.members.iter().any(|m| m.name == voter.name || voter.peer_urls.contains(&m.peer_url)))
+    };
+    has_voter(old) && !has_voter(new) && !new.members.is_empty()
 }
 
 /// Whether a status response agrees with the known member list.

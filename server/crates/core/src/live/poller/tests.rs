@@ -83,3 +83,15 @@ fn member_list_is_accepted_after_a_restore_with_the_same_cluster_id() {
     let alone = fixture.step(0, &[follows(5, 1), REFUSED, REFUSED]);
     assert_eq!(min_applied_index(90_000, &alone), 90_000, "the other members may have a new leader");
 }
+
+#[test]
+fn member_list_is_dropped_with_its_last_voter() {
+    let ViewFixture { record: both, mut members, .. } = ViewFixture::new(2);
+    let moved = ClusterRecord { members: both.members[1..].to_vec(), ..both.clone() };
+    assert!(!drops_all_voters(&both, &moved, &members));
+    assert!(drops_all_voters(&both, &moved, &members[..1]));
+
+    members[1].role = MemberRole::Learner;
+    assert!(drops_all_voters(&both, &moved, &members), "a learner does not supply a list");
+    assert!(!drops_all_voters(&moved, &moved, &members), "the record has not changed");
+}
