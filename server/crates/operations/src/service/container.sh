@@ -41,7 +41,8 @@ compose() {
 }
 # The engine starts a stopped container at boot, unless its restart policy is "no".
 set_policy() {
-  each update --restart="$1" >/dev/null && root=$("$engine" info --format '{{.DockerRootDir}}') || exit
+  # Docker refuses an update at the moment when the container exits, which a crashing member does again and again.
+  within 3 each update --restart="$1" >/dev/null && root=$("$engine" info --format '{{.DockerRootDir}}') || exit
   for id in $(ids); do sync "$root/containers/$id" || exit; done
 }
 blocked() { [ -e "$state/hold" ] || [ -e "$state/fence" ]; }
