@@ -40,8 +40,7 @@ test("a user locks a host, and reboots all hosts after accepting a risk @soak", 
   await shotsWideAndNarrow(page, "reboot-refused");
   await page.getByRole("button", { name: "Update the plan" }).click();
   await page.getByRole("button", { name: "Reboot", exact: true }).click();
-  const done = page.getByText("Done and verified");
-  await reauthenticateIfAsked(page, done, server.logins.admin.password);
-  await expectOutcome(done, 120_000);
+  await reauthenticateIfAsked(page, page.getByRole("progressbar", { name: "Steps completed" }), server.logins.admin.password);
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
   await shotsWideAndNarrow(page, "reboot-done");
 });
