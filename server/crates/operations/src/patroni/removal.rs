@@ -13,7 +13,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Allows for a console restart, which starts the wait again, and makes the wait long enough to be cancelled.
 const EXTRA_WAIT_SECONDS: u32 = 600;
-const OVERRIDE_ADVICE: &str = "A removal before then can demote the primary. If Patroni's `hosts` names a member that stays, you can skip the wait";
+const OVERRIDE_ADVICE: &str = "A removal before then can demote the primary. If Patroni's \"hosts\" setting names a member that stays, you can skip the wait";
 
 impl Planner {
     pub(crate) fn add_patroni_wait(&self, scopes: Option<&[PatroniScope]>, plan: &mut Plan) {

@@ -5,8 +5,8 @@ use super::PatroniScope;
 use crate::Timestamp;
 use crate::clusters::{MemberRole, MemberView};
 
-pub const ENDPOINTS_WARNING: &str = "Patroni needs one working member in `hosts` at its next start, so update that list. With \
-    `use_proxies` it never learns of new members: update the proxy first.";
+pub const ENDPOINTS_WARNING: &str = "Patroni needs one working member in its \"hosts\" setting at its next start, so update that list. With \
+    \"use_proxies\" it never learns of new members: update the proxy first.";
 
 pub const UNKNOWN_WARNING: &str =
     "The console could not check whether Patroni uses this cluster, and assumes that it does.";
