@@ -281,7 +281,7 @@ fn check_version(version: Version) -> Result<(), String> {
     if version.is_installable() {
         Ok(())
     } else {
-        Err(format!("The console cannot install etcd {version}; use 3.5 or later"))
+        Err(format!("The console cannot install etcd {version}; use 3.5 or a later 3.x release"))
     }
 }
 
