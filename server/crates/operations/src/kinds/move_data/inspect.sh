@@ -11,8 +11,8 @@ column() { findmnt -rnbo "$1" --target "${existing:-/}" | tail -n 1; }
 mount=$(column TARGET)
 
 at_boot=no
-unit=$(systemd-escape --path --suffix=mount -- "$mount")
-if findmnt --fstab --mountpoint "$mount" >/dev/null || systemctl is-enabled --quiet -- "$unit" 2>/dev/null; then at_boot=yes; fi
+has_mount_unit() { systemctl is-enabled --quiet -- "$(systemd-escape --path --suffix=mount -- "$mount")"; }
+if findmnt --fstab --mountpoint "$mount" >/dev/null || has_mount_unit 2>/dev/null; then at_boot=yes; fi
 
 bytes=$(du -sSbD -- "$1")
 files=$(find -H "$2" -maxdepth 1 -type f 2>/dev/null | wc -l)
