@@ -88,6 +88,8 @@ pub enum MemberRole {
 
 /// The `reason` in [`Reachability::Unreachable`] for a member that has not been polled since the console started.
 pub const NOT_POLLED: &str = "not polled yet";
+/// The `reason` for a member whose connection, such as an SSH tunnel, is neither open nor has failed.
+pub const CONNECTING: &str = "still connecting";
 
 /// Whether a member responds to polls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use quorate_domain::MemberId;
-use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::{CONNECTING, ClusterRecord};
 use quorate_etcd::{Consistency, EtcdError, LOGIN_TIMEOUT, MemberClient, MemberEndpoint, MemberList, StatusReply};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -122,7 +122,7 @@ impl MemberLink {
     ) -> Result<T, String> {
         let connection = self.connect();
         let mut until = Instant::now() + deadline;
-        let connected = timeout_at(until, connection.clone()).await.map_err(|_| "still connecting".to_owned())?;
+        let connected = timeout_at(until, connection.clone()).await.map_err(|_| CONNECTING.to_owned())?;
         let client = connected.inspect_err(|_| self.reset(&connection))?;
         if client.login_user().is_some() {
             // The client ends each request at its deadline, and waits longer only for a slow password check.

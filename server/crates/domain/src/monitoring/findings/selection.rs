@@ -6,14 +6,17 @@ mod intent;
 pub(super) use intent::last_exit;
 
 use super::rules::member_name;
+use super::table::UNAVAILABLE;
 use super::{ClusterObservation, Evaluation, Finding, FindingCode as Code, Input, differences, explanations};
-use crate::clusters::MemberView;
 use crate::clusters::verdict::VerdictState;
+use crate::clusters::{CONNECTING, MemberView, Reachability};
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::{Disruption, OperationKind as Kind, OperationState};
 
 /// A member that stays down for longer is no longer between two crashes.
 const CRASH_RESTART_MILLIS: u64 = 20_000;
+/// How long the first connection to a distant member may take without counting toward an alert.
+const FIRST_CONNECTION_MILLIS: u64 = 30_000;
 
 pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>) -> Evaluation {
     let excused: Vec<String> = observed.excused_members().into_iter().map(member_name).collect();
@@ -107,7 +110,16 @@ impl<'a> Situation<'a> {
             // A cluster that still has a leader can get worse.
             _ => policy.always_alerts || (observed.view.leader.is_some() && self.present.contains(&code)),
         };
-        !self.is_polled || is_missing || (self.has_outage && !outlasts_outage)
+        let is_undecided = UNAVAILABLE.contains(&code) && self.awaits_first_connection();
+        !self.is_polled || is_missing || is_undecided || (self.has_outage && !outlasts_outage)
+    }
+
+    fn awaits_first_connection(&self) -> bool {
+        let ClusterObservation { view, now, .. } = *self.observed;
+        view.members.iter().filter(|member| member.last_seen.is_none()).any(|member| {
+            matches!(&member.reachability, Reachability::Unreachable { since, reason }
+                if reason == CONNECTING && now.since(*since) < FIRST_CONNECTION_MILLIS)
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use super::policy::{ACTIVITY, LOSS, OUTAGE, POLLS, Policy, from};
 use FindingCode as C;
 use serde::{Deserialize, Serialize};
 
-const UNAVAILABLE: &[C] = &[C::NoQuorum, C::Unreachable, C::MemberDown, C::MemberUnreachable];
+pub(super) const UNAVAILABLE: &[C] = &[C::NoQuorum, C::Unreachable, C::MemberDown, C::MemberUnreachable];
 
 macro_rules! findings {
     ($($code:ident = $name:literal, $title:literal, $section:literal, $policy:expr, $manual:expr;)+) => {

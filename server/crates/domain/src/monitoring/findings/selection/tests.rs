@@ -276,6 +276,22 @@ fn rule_is_not_evaluated_without_its_input() {
 }
 
 #[test]
+fn first_connection_to_a_member_delays_its_alert_for_thirty_seconds() {
+    let evaluates = |reason: &str, last_seen, millis| {
+        let mut cluster = Cluster::new(3, 2).after(millis);
+        let member = cluster.view.members.last_mut().unwrap();
+        member.reachability = crate::clusters::Reachability::Unreachable { since: Timestamp(0), reason: reason.into() };
+        member.last_seen = last_seen;
+        [Code::MemberUnreachable, Code::NoSpace].map(|code| cluster.evaluates(code, &[]))
+    };
+
+    assert_eq!(evaluates("still connecting", None, 29_999), [false, true]);
+    assert_eq!(evaluates("still connecting", None, 30_000), [true, true]);
+    assert_eq!(evaluates("connection refused", None, 0), [true, true]);
+    assert_eq!(evaluates("still connecting", Some(Timestamp(0)), 0), [true, true], "it has responded before");
+}
+
+#[test]
 fn outage_suspends_other_rules_unless_they_always_alert_or_a_leader_shows_a_new_fault() {
     let (leaderless, led) = (Cluster::new(3, 1), Cluster::new(3, 2));
 
