@@ -81,13 +81,14 @@ fn push_membership_events(previous: &ClusterView, next: &ClusterView, events: &m
                 push(events, ClusterEventKind::MemberAdded, format!("{name} was added as a {role}"));
             }
             Some(before) if before.role == MemberRole::Learner && member.role == MemberRole::Voter => {
-                push(events, ClusterEventKind::MemberPromoted, format!("{name} was promoted to voter"));
+                push_for(events, &name, ClusterEventKind::MemberPromoted, format!("{name} was promoted to voter"));
             }
             Some(_) => {}
         }
     }
     for removed in previous.members.iter().filter(|m| find(next, m.id).is_none()) {
-        push(events, ClusterEventKind::MemberRemoved, format!("{} was removed", display_name(removed)));
+        let name = display_name(removed);
+        push_for(events, &name, ClusterEventKind::MemberRemoved, format!("{name} was removed"));
     }
 }
 

@@ -22,6 +22,8 @@ pub enum Phase {
 pub struct StepImpact {
     pub stopped: Vec<String>,
     pub removed: Vec<String>,
+    /// The learners that the step adds or promotes.
+    pub joined: Vec<String>,
     pub moves_leader: bool,
     /// The other members are no majority, even if all of them work.
     pub loses_quorum: bool,
@@ -31,24 +33,22 @@ impl StepImpact {
     fn explains(&self, kind: ClusterEventKind, member: Option<&str>, millis_after_step: i64) -> bool {
         use ClusterEventKind as K;
         let has_member = |names: &[String]| names.iter().any(|name| Some(name.as_str()) == member);
-        let (stopped, removed) = (has_member(&self.stopped), has_member(&self.removed));
+        let [stopped, removed, joined] = [&self.stopped, &self.removed, &self.joined].map(|names| has_member(names));
         let during_step = millis_after_step <= STOP_DELAY_MILLIS;
 
         match kind {
             K::MemberLost => removed || (during_step && stopped),
             K::MemberIsolated | K::LeaderLost => removed || (during_step && (stopped || self.loses_quorum)),
             K::QuorumLost => during_step && self.loses_quorum,
-            K::MemberBack => stopped,
+            K::MemberBack => stopped || joined,
             K::MemberRejoined => stopped || self.loses_quorum,
             K::LeaderChanged => stopped || self.loses_quorum || self.moves_leader,
             K::QuorumBack => self.loses_quorum,
-            K::MemberAdded
-            | K::MemberPromoted
-            | K::MemberRemoved
-            | K::AlarmRaised
-            | K::AlarmCleared
-            | K::RuleChanged
-            | K::MemberChanged => false,
+            // A member has no name until its first start.
+            K::MemberAdded => !self.joined.is_empty(),
+            K::MemberPromoted => joined,
+            K::MemberRemoved => removed,
+            K::AlarmRaised | K::AlarmCleared | K::RuleChanged | K::MemberChanged => false,
         }
     }
 }
@@ -137,5 +137,15 @@ mod tests {
     fn a_wait_for_confirmation_has_no_time_limit() {
         let log = [LogEntry { seq: 1, at: Timestamp(0), step: 1, kind: LogKind::Paused, detail: String::new() }];
         assert!(is_planned(K::MemberLost, Some("m1"), Timestamp(86_400_000), &log, restart));
+    }
+
+    #[test]
+    fn a_replacement_explains_only_its_own_changes_of_the_member_list() {
+        let replace =
+            |_, _| StepImpact { removed: vec!["old".into()], joined: vec!["new".into()], ..StepImpact::default() };
+        for (kind, member) in [(K::MemberRemoved, "old"), (K::MemberPromoted, "new"), (K::MemberBack, "new")] {
+            assert!(planned(kind, member, 15, replace) && !planned(kind, "other", 15, replace), "{kind:?}");
+        }
+        assert!(planned(K::MemberAdded, "8e9e05c5", 15, replace) && !planned(K::MemberAdded, "8e9e05c5", 15, restart));
     }
 }

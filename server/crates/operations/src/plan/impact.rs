@@ -28,6 +28,9 @@ impl Plan {
         for action in step.lanes.iter().flat_map(|lane| actions(lane, phase)) {
             match &action.effect {
                 Effect::Member { call: MemberCall::Remove(member), .. } => impact.removed.push(member.name.clone()),
+                Effect::Member { call: MemberCall::AddLearner(member) | MemberCall::Promote(member), .. } => {
+                    impact.joined.push(member.name.clone())
+                }
                 Effect::Member { call: MemberCall::MoveLeader(_) | MemberCall::StepDown(_), .. } => {
                     impact.moves_leader = true
                 }
