@@ -5,7 +5,7 @@
 use crate::api::caller::{Body, Caller, Id, Params};
 use crate::api::problem::ApiProblem;
 use crate::state::AppState;
-use crate::transfers::snapshots::{SnapshotUpload, download_response, store_upload};
+use crate::transfers::snapshots::{SnapshotDownload, SnapshotUpload, download_response, store_upload};
 use axum::Json;
 use axum::body::Body as RawBody;
 use axum::extract::State;
@@ -170,18 +170,19 @@ pub async fn delete_snapshot(
 /// Download a snapshot
 ///
 /// Returns the file as stored. The `ETag` is the SHA-256 of the database. To resume a download, send `Range` with the
-/// `ETag` in `If-Range`. Decrypt an encrypted snapshot with `age -d`.
-#[utoipa::path(get, path = "/api/v1/snapshots/{id}/file", tag = "snapshots", params(("id" = SnapshotId, Path)),
+/// `ETag` in `If-Range`. Decrypt an encrypted snapshot with `age -d`, or set `decrypt`.
+#[utoipa::path(get, path = "/api/v1/snapshots/{id}/file", tag = "snapshots", params(("id" = SnapshotId, Path), SnapshotDownload),
     responses((status = 200, body = [u8], content_type = "application/octet-stream", headers(("ETag" = String))),
         (status = 206, body = [u8], content_type = "application/octet-stream")))]
 pub async fn download_snapshot(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<SnapshotId>,
+    Params(query): Params<SnapshotDownload>,
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, ApiProblem> {
-    download_response(&state, &caller.0, &id, &method, &headers).await
+    download_response(&state, &caller.0, &id, query, &method, &headers).await
 }
 
 /// Set the deletion protection of a snapshot

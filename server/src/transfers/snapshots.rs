@@ -36,6 +36,15 @@ pub struct SnapshotUpload {
     pub name: String,
 }
 
+/// The form of a downloaded snapshot.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct SnapshotDownload {
+    /// Decrypt an encrypted snapshot. Such a download cannot be resumed.
+    #[serde(default)]
+    pub decrypt: bool,
+}
+
 /// Whether a path is a snapshot upload, which has no body limit and no timeout.
 pub fn is_snapshot_upload(path: &str) -> bool {
     matches!(path, "/api/v1/snapshots" | "/transfers/snapshots")
@@ -46,10 +55,11 @@ pub async fn download(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
     Id(id): Id<SnapshotId>,
+    Params(query): Params<SnapshotDownload>,
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, ApiProblem> {
-    download_response(&state, &actor.require()?, &id, &method, &headers).await
+    download_response(&state, &actor.require()?, &id, query, &method, &headers).await
 }
 
 /// Uploads a snapshot for a browser session.
@@ -84,11 +94,13 @@ pub async fn download_response(
     state: &AppState,
     actor: &Actor,
     id: &SnapshotId,
+    query: SnapshotDownload,
     method: &Method,
     headers: &HeaderMap,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::ReadSnapshots>(actor, id).await?;
     let download = state.console.backups.download_snapshot(&permit, id).await?;
+    let download = if query.decrypt { download.decrypted()? } else { download };
     let (etag_value, bytes) = (download.etag(), download.bytes());
     let mut response_headers = HeaderMap::new();
     let mut set = |name, value: &str| {
@@ -98,13 +110,13 @@ pub async fn download_response(
     };
     set(header::CONTENT_TYPE, "application/octet-stream");
     set(header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{}\"", download.name()));
-    set(header::ACCEPT_RANGES, "bytes");
+    set(header::ACCEPT_RANGES, if download.supports_ranges() { "bytes" } else { "none" });
     set(header::ETAG, &etag_value);
     if has_etag(headers, header::IF_NONE_MATCH, &etag_value) {
         return Ok((StatusCode::NOT_MODIFIED, response_headers).into_response());
     }
-    let requested =
-        if *method == Method::HEAD { RangeRequest::Full } else { requested_range(headers, &etag_value, bytes) };
+    let is_full = *method == Method::HEAD || !download.supports_ranges();
+    let requested = if is_full { RangeRequest::Full } else { requested_range(headers, &etag_value, bytes) };
     let (status, read_range) = match requested {
         RangeRequest::Unsatisfiable => {
             set(header::CONTENT_RANGE, &format!("bytes */{bytes}"));

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 pub(crate) const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
-const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
+pub(crate) const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
 
 /// Adds encrypted storage in `offsite/storage`, and returns its ID.
 pub(crate) async fn add_storage(app: &App, offsite: &Path) -> String {

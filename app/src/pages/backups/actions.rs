@@ -59,8 +59,14 @@ fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
         }
     };
     if snapshot.is_good() {
-        let kind = if snapshot.encrypted { "encrypted with age" } else { "contains all secrets of the cluster" };
         let size = format::bytes(snapshot.bytes.0);
+        if snapshot.encrypted {
+            let description =
+                or_encrypted_hint(format!("{size}, ready for etcdutl. It contains all secrets of the cluster"));
+            let action = SnapshotAction::Download(format!("{}?decrypt=true", routes::snapshot_file(&snapshot.id)));
+            add("Download decrypted", description, action_if_readable(action), Action::ReadSnapshots);
+        }
+        let kind = if snapshot.encrypted { "encrypted with age" } else { "contains all secrets of the cluster" };
         let description = format!("{size}, {kind}. Interrupted downloads can be resumed");
         add(
             "Download",
@@ -132,7 +138,9 @@ pub(super) fn shortcuts(
 ) -> Vec<RowAction> {
     let mut actions = Vec::new();
     if snapshot.is_good() && is_allowed(Action::ReadSnapshots) {
-        actions.push(RowAction { id: "download", label: "Download" });
+        let (id, label) =
+            if snapshot.encrypted { ("choose_download", "Download…") } else { ("download", "Download") };
+        actions.push(RowAction { id, label });
     }
     if snapshot.is_good()
         && !snapshot.rejected_by_etcd
@@ -242,8 +250,7 @@ impl SnapshotDialogs {
         match item.action.clone() {
             SnapshotAction::Navigate(href) => view! { <a class=button_variant.class() href=href>{label}</a> }.boxed(),
             SnapshotAction::Download(href) => {
-                view! { <a class=button_variant.class() href=href rel="external" download=snapshot.name.clone()>{label}</a> }
-                    .boxed()
+                view! { <a class=button_variant.class() href=href rel="external" download="">{label}</a> }.boxed()
             }
             SnapshotAction::Unavailable => view! { <span class="offer-not">{Icon::Info.view()}{label}</span> }.boxed(),
             action => {
@@ -367,7 +374,7 @@ mod tests {
         };
         assert_eq!(possible(&vault), ["Download", "Unprotect"]);
         vault.has_identity = true;
-        assert_eq!(possible(&vault).len(), 6);
+        assert_eq!(possible(&vault).len(), 7);
     }
 
     #[test]
@@ -379,7 +386,7 @@ mod tests {
         assert_eq!(ids(&good, |_| true), ["download", "restore"]);
         assert_eq!(ids(&good, |action| action == Action::ReadSnapshots), ["download"]);
         assert!(ids(&good, |_| false).is_empty());
-        assert_eq!(ids(&Snapshot { encrypted: true, ..good.clone() }, |_| true), ["download"]);
+        assert_eq!(ids(&Snapshot { encrypted: true, ..good.clone() }, |_| true), ["choose_download"]);
         assert_eq!(ids(&Snapshot { rejected_by_etcd: true, ..good.clone() }, |_| true), ["download"]);
         assert!(ids(&Snapshot { state: SnapshotState::Failed, ..good }, |_| true).is_empty());
     }

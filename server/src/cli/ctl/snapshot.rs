@@ -23,6 +23,9 @@ pub(super) enum SnapshotCommand {
         cluster: String,
         /// File to download to; an existing file is replaced only by a complete download
         file: Option<PathBuf>,
+        /// Decrypt the download if the backup storage is encrypted
+        #[arg(long, requires = "file")]
+        decrypt: bool,
     },
     /// List snapshots, newest first
     List { cluster: Option<String> },
@@ -31,7 +34,9 @@ pub(super) enum SnapshotCommand {
 impl SnapshotCommand {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
         let snapshots = match self {
-            Self::Save { cluster, file } => return save(client, format, &cluster, file.as_deref()).await,
+            Self::Save { cluster, file, decrypt } => {
+                return save(client, format, &cluster, file.as_deref(), decrypt).await;
+            }
             Self::List { cluster: Some(name) } => list(client, Some(&names::cluster(client, &name).await?)).await?,
             Self::List { cluster: None } => list(client, None).await?,
         };
@@ -110,7 +115,13 @@ pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &
     }
 }
 
-async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path>) -> Result<(), Failure> {
+async fn save(
+    client: &Client,
+    format: Format,
+    cluster: &str,
+    file: Option<&Path>,
+    decrypt: bool,
+) -> Result<(), Failure> {
     let id = names::cluster(client, cluster).await?.id;
     // Detect an unusable path before the cluster does any work.
     let temp_file = file.map(create_temp_file_for).transpose()?;
@@ -127,13 +138,14 @@ async fn save(client: &Client, format: Format, cluster: &str, file: Option<&Path
     if let Some((path, temp_file)) = file.zip(temp_file) {
         let hint = format!("The snapshot {} is in backup storage.", snapshot.name);
         // The checksum covers the database, so it does not apply to an encrypted file.
-        let sha256 = (!snapshot.encrypted).then_some(snapshot.sha256.as_str());
-        download(client, &format!("/snapshots/{}/file", snapshot.id), sha256, temp_file, path)
+        let is_encrypted = snapshot.encrypted && !decrypt;
+        let sha256 = (!is_encrypted).then_some(snapshot.sha256.as_str());
+        download(client, &format!("/snapshots/{}/file?decrypt={decrypt}", snapshot.id), sha256, temp_file, path)
             .await
             .map_err(|failure| failure.with_hint(&hint))?;
         text = format!("{text} to {}", path.display());
-        if snapshot.encrypted {
-            print::stderr("The file is encrypted. Decrypt it with `age -d`.");
+        if is_encrypted {
+            print::stderr("The file is encrypted. Decrypt it with `age -d`, or use --decrypt next time.");
         }
     }
     format.show(&snapshot, &text)?;

@@ -1,11 +1,13 @@
 //! Snapshots over HTTP: creation, ranged downloads, uploads and interrupted uploads.
 
 use super::ClusterFixture;
+use crate::console_loss::{IDENTITY, RECIPIENT};
 use crate::support::{send_json, until};
 use quorate_domain::Role;
 use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -69,6 +71,35 @@ async fn snapshot_download_has_a_length_and_etag_and_can_resume() {
     let audit = fixture.app.audit_log().await;
     let downloads = audit.iter().filter(|row| row.starts_with("snapshot.download|ok|"));
     assert_eq!(downloads.count(), 2, "only downloads from offset 0 are audited");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encrypted_snapshot_is_decrypted_only_on_request_and_with_the_identity() {
+    let fixture = ClusterFixture::new(1).await;
+    let vault = fixture.admin.get("/vaults").await[0].clone();
+    let vault_path = format!("/vaults/{}", vault["id"].expect_str());
+    let mut settings = json!({"name": vault["name"], "place": vault["place"], "recipient": RECIPIENT});
+    fixture.admin.try_put(&vault_path, settings.clone()).await.assert_success();
+
+    let snapshot = fixture.take_snapshot().await;
+    let path = format!("/snapshots/{}/file?decrypt=true", snapshot["id"].expect_str());
+    let decrypt =
+        async |role| fixture.request(role, Method::GET, &path).header("range", "bytes=9-").send().await.unwrap();
+    assert_eq!(decrypt(Role::Admin).await.status(), StatusCode::CONFLICT);
+
+    settings["identity"] = json!(IDENTITY);
+    fixture.admin.try_put(&vault_path, settings).await.assert_success();
+    assert_eq!(decrypt(Role::Operator).await.status(), StatusCode::FORBIDDEN);
+    let response = decrypt(Role::Admin).await;
+    assert_eq!(response.status(), StatusCode::OK, "a range is ignored");
+    assert!(header(&response, "content-disposition").ends_with(".db\""));
+    assert_eq!(format!("{:x}", Sha256::digest(response.bytes().await.unwrap())), snapshot["sha256"].expect_str());
+
+    let stored = fixture.request_snapshot_file(Method::GET, &snapshot, &[]).await.bytes().await.unwrap();
+    assert!(stored.starts_with(b"age-encryption.org/"));
+    let mut downloads = fixture.app.audit_log().await;
+    downloads.retain(|row| row.starts_with("snapshot.download|ok|"));
+    assert_eq!(Vec::from_iter(downloads.iter().map(|row| row.contains("decrypted"))), [true, false], "{downloads:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,13 +39,32 @@ pub struct Download {
     label: String,
     draft: AuditDraft,
     read_guard: Arc<SnapshotReadGuard>,
+    decrypts: bool,
 }
 
 #[quorate_macros::boxed_futures]
 impl Download {
     /// The file name, which ends in `.age` if the file is encrypted.
     pub fn name(&self) -> &str {
-        &self.snapshot.name
+        let name = &self.snapshot.name;
+        name.strip_suffix(".age").filter(|_| self.decrypts).unwrap_or(name)
+    }
+
+    /// Makes this a download of the database, if the stored file is encrypted.
+    pub fn decrypted(self) -> Result<Self, CoreError> {
+        if !self.snapshot.encrypted {
+            return Ok(self);
+        }
+        if !self.storage.can_decrypt() {
+            let problem = Problem::new(ProblemKind::Conflict, format!("Cannot decrypt {}", self.snapshot.name));
+            return Err(problem.with_detail("Add the age identity to its backup storage, or use `age -d`.").into());
+        }
+        Ok(Self { decrypts: true, bytes: self.snapshot.bytes.0, draft: self.draft.detail("decrypted"), ..self })
+    }
+
+    /// Decryption starts at the file's header, so it cannot serve a part.
+    pub fn supports_ranges(&self) -> bool {
+        !self.decrypts
     }
 
     pub fn bytes(&self) -> u64 {
@@ -54,7 +73,7 @@ impl Download {
 
     /// The HTTP entity tag, based on the database's SHA-256.
     pub fn etag(&self) -> String {
-        let kind = if self.snapshot.encrypted { ".age" } else { "" };
+        let kind = if self.snapshot.encrypted && !self.decrypts { ".age" } else { "" };
         format!("\"{}{kind}\"", self.snapshot.sha256)
     }
 
@@ -63,16 +82,19 @@ impl Download {
         self,
         requested: DownloadRange,
     ) -> Result<BoxStream<'static, Result<Bytes, VaultError>>, CoreError> {
-        let Self { service, storage, snapshot, label, draft, read_guard, .. } = self;
+        let Self { service, storage, snapshot, label, draft, read_guard, decrypts, .. } = self;
         let is_first_part = !matches!(&requested, DownloadRange::Part(range) if range.start > 0);
         service.audit_download(label, &snapshot.id, is_first_part, draft).await?;
         let range = match requested {
             DownloadRange::All => None,
             DownloadRange::Part(range) => Some(range),
         };
-        match storage.read(&snapshot.name, range).await {
-            Ok(read) => Ok(read
-                .stream
+        let stream = match decrypts {
+            true => storage.read_decrypted(&snapshot.name).await,
+            false => storage.read(&snapshot.name, range).await.map(|read| read.stream),
+        };
+        match stream {
+            Ok(stream) => Ok(stream
                 .map(move |chunk| {
                     let _keep_guard = &read_guard;
                     chunk
@@ -99,7 +121,7 @@ impl Backups {
         let actor = permit.actor();
         let label = format!("{} {}", actor.label(), actor.source);
         let draft = AuditDraft::by(actor, "snapshot.download", &snapshot.name);
-        Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, read_guard })
+        Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, read_guard, decrypts: false })
     }
 
     async fn checked_file_size(&self, snapshot: &Snapshot, storage: &Storage) -> Result<u64, CoreError> {
