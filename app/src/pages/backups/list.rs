@@ -15,7 +15,7 @@ use quorate_domain::backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigi
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::{Action, ClusterId, SnapshotId};
 
-const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [
+const SINGLE_CLUSTER_COLUMNS: [Column; 9] = [
     Column::text("Name"),
     Column::text("Taken"),
     Column::text("State"),
@@ -23,10 +23,11 @@ const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [
     Column::number("Keys"),
     Column::number("Size"),
     Column::text("Origin"),
+    Column::text("Storage"),
     Column::actions(),
 ];
 
-/// The columns of the table for all clusters, which also shows each snapshot's cluster and backup storage.
+/// The columns of the table for all clusters, which also shows each snapshot's cluster.
 const ALL_CLUSTERS_COLUMNS: [Column; 10] = [
     Column::text("Name"),
     Column::text("Cluster"),
@@ -102,7 +103,7 @@ fn actions_cell(snapshot: &Snapshot, may_cancel: bool, has_actions: bool, mut sh
     if shortcuts.is_empty() { Cell::Empty } else { Cell::Actions(shortcuts) }
 }
 
-fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
+fn row(snapshot: &Snapshot, vaults: &[Vault], all_clusters: bool, buttons: Cell) -> Row {
     let source = (!snapshot.member.is_empty()).then(|| format!("from {}", snapshot.member));
     let protected = snapshot.protected.then(|| "protected".to_owned());
     let discovered = snapshot.discovered.then(|| "discovered".to_owned());
@@ -118,7 +119,7 @@ fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
         size,
         origin_cell(snapshot),
     ];
-    if let Some(vaults) = vaults {
+    if all_clusters {
         let name = snapshot.cluster_name.clone();
         cells.insert(
             1,
@@ -127,9 +128,9 @@ fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
                 None => Cell::Muted(name),
             },
         );
-        let vault = vaults.iter().find(|vault| vault.id == snapshot.vault);
-        cells.push(vault.map_or(Cell::Empty, |vault| Cell::Text(vault.name.clone())));
     }
+    let vault = vaults.iter().find(|vault| vault.id == snapshot.vault);
+    cells.push(vault.map_or(Cell::Empty, |vault| Cell::Text(vault.name.clone())));
     cells.push(buttons);
     Row { key: snapshot.id.to_string(), cells }
 }
@@ -259,7 +260,7 @@ impl SnapshotList {
         });
     }
 
-    /// Renders the table. `all_clusters` adds the cluster and backup storage columns.
+    /// Renders the table. `all_clusters` adds the cluster column.
     pub(super) fn view(self, vaults: RwSignal<Vec<Vault>>, all_clusters: bool) -> AnyView {
         let actions = SnapshotDialogs::new(self.snapshots, vaults);
         let (session, navigator) = (Session::get(), Navigator::get());
@@ -271,7 +272,7 @@ impl SnapshotList {
                     actions::shortcuts(snapshot, vaults.iter().find(|vault| vault.id == snapshot.vault), is_allowed)
                 });
                 let buttons = actions_cell(snapshot, may_cancel, actions::has_actions(snapshot), shortcuts);
-                vaults.with(|vaults| row(snapshot, all_clusters.then_some(vaults.as_slice()), buttons))
+                vaults.with(|vaults| row(snapshot, vaults, all_clusters, buttons))
             };
             self.snapshots.with(|snapshots| snapshots.iter().map(to_row).collect::<Vec<_>>())
         });
@@ -350,8 +351,8 @@ mod tests {
     #[test]
     fn row_has_a_cell_for_each_column_in_both_tables() {
         let (snapshot, vaults) = (sample::snapshot(), [sample::vault()]);
-        assert_eq!(row(&snapshot, None, Cell::Empty).cells.len(), SINGLE_CLUSTER_COLUMNS.len());
-        let all_clusters_row = row(&snapshot, Some(&vaults), Cell::Empty);
+        assert_eq!(row(&snapshot, &vaults, false, Cell::Empty).cells.len(), SINGLE_CLUSTER_COLUMNS.len());
+        let all_clusters_row = row(&snapshot, &vaults, true, Cell::Empty);
         assert_eq!(all_clusters_row.cells.len(), ALL_CLUSTERS_COLUMNS.len());
         assert_eq!(all_clusters_row.cells[8], Cell::Text("local".into()));
         assert_eq!(all_clusters_row.cells[1].search_text(), "demo");
