@@ -13,6 +13,7 @@ mod operation;
 mod print;
 mod report;
 mod rollout;
+mod silence;
 mod snapshot;
 mod top;
 
@@ -82,6 +83,9 @@ enum CtlCommand {
     },
     /// Accept a loss as intended
     Accept(loss::AcceptArgs),
+    /// Silence alerts
+    #[command(subcommand)]
+    Silence(silence::SilenceCommand),
     /// Add, remove or replace a member
     #[command(subcommand)]
     Member(MemberCommand),
@@ -207,6 +211,7 @@ impl CtlCommand {
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
             Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
             Self::Accept(accept) => return accept.run(client, format).await,
+            Self::Silence(command) => return command.run(client, format).await,
             Self::Logs(logs) => return logs.run(client, format).await,
             Self::SupportBundle { cluster, file } => return logs::support_bundle(client, format, &cluster, file).await,
             Self::Snapshot(command) => return command.run(client, format).await,

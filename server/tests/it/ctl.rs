@@ -98,6 +98,27 @@ async fn status_accepts_a_cluster_name_and_its_exit_code_reports_health() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn alert_is_silenced_by_the_code_of_its_finding() {
+    let mut fixture = Fixture::new().await;
+    let (ctl, add) = (&fixture.ctl, "silence add orders unreachable --reason planned");
+    assert_contains_all(&ctl.run(1, add).await.1, &["no matching finding"]);
+    assert_contains_all(&ctl.run(1, "silence add - unreachable --reason planned").await.1, &["The console has no"]);
+
+    fixture.etcd.member_mut(0).kill();
+    let outage =
+        async || ctl.json(0, "findings orders").await.items().find(|s| s["finding"]["code"] == "unreachable").cloned();
+    until("the outage is a finding", async || outage().await.is_some()).await;
+    ctl.run(2, &format!("{add} --hours 0")).await;
+    let silence = ctl.json(0, &format!("{add} --hours 2")).await;
+    until("the finding is silenced", async || outage().await.unwrap()["silenced"] == true).await;
+
+    let id = silence["id"].expect_str();
+    assert_contains_all(&ctl.run(0, "silence list").await.0, &[id, "orders", "unreachable", "planned"]);
+    ctl.run(0, &format!("silence end {id}")).await;
+    assert_eq!(ctl.json(0, "silence list").await, json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ctl_changes_a_cluster_only_when_confirmed() {
     let fixture = Fixture::new().await;
     fixture.put_key().await;

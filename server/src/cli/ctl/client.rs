@@ -88,6 +88,10 @@ impl Client {
         decode(self.post_json(path, body).await?).await
     }
 
+    pub(super) async fn delete(&self, path: &str) -> Result<(), Failure> {
+        self.check(self.http.delete(format!("{}{path}", self.api_base_url)).send().await).await.map(drop)
+    }
+
     /// Returns a successful response whose body has not been read.
     pub(super) async fn post_json(&self, path: &str, body: &Value) -> Result<Response, Failure> {
         let request = self.http.post(format!("{}{path}", self.api_base_url)).header(CONTENT_TYPE, "application/json");
