@@ -22,6 +22,9 @@ use utoipa::IntoParams;
 pub struct OperationsQuery {
     /// Return only operations on this cluster.
     pub cluster: Option<ClusterId>,
+    /// With `cluster`, also return the operations that fence or clean up its former members. Their `cluster` is null.
+    #[serde(default)]
+    pub host_tasks: bool,
     /// ID of the last operation on the previous page.
     pub before: Option<OperationId>,
     /// Page size, at most 200.
@@ -44,7 +47,8 @@ pub async fn list_operations(
     Params(query): Params<OperationsQuery>,
 ) -> Result<Json<Vec<OperationSummary>>, ApiProblem> {
     let permit = caller.permit::<act::ViewOperations>(&state.console).await?;
-    Ok(Json(state.console.operations.operations(&permit, query.cluster, query.before, query.limit).await?))
+    let OperationsQuery { cluster, host_tasks, before, limit } = query;
+    Ok(Json(state.console.operations.operations(&permit, cluster, host_tasks, before, limit).await?))
 }
 
 /// Start an operation

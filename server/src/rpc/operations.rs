@@ -36,7 +36,11 @@ impl Calls for RequestContext {
 
     async fn operations(&self, cluster: Option<ClusterId>) -> Result<Vec<OperationSummary>, Problem> {
         let permit = self.authorize::<act::ViewOperations>().await?;
-        Ok(self.console.operations.operations(&permit, cluster, None, quorate_core::operations::MAX_LISTED).await?)
+        Ok(self
+            .console
+            .operations
+            .operations(&permit, cluster, false, None, quorate_core::operations::MAX_LISTED)
+            .await?)
     }
 
     async fn operation(&self, id: OperationId) -> Result<OperationDetail, Problem> {

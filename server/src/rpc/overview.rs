@@ -21,7 +21,7 @@ impl Calls for RequestContext {
 
     async fn cluster_activity(&self, id: ClusterId, limit: u32) -> Result<Vec<TimelineEntry>, Problem> {
         let permit = self.authorize_in::<act::ViewOperations>(Scope::Cluster(id.clone())).await?;
-        let operations = self.console.operations.operations(&permit, Some(id.clone()), None, limit).await?;
+        let operations = self.console.operations.operations(&permit, Some(id.clone()), false, None, limit).await?;
         let permit = self.authorize_in::<act::ViewSnapshots>(Scope::Cluster(id.clone())).await?;
         let filter = quorate_core::SnapshotFilter { cluster: Some(id), ..Default::default() };
         let snapshots = self.console.backups.snapshots(&permit, &filter, limit).await?;

@@ -168,6 +168,7 @@ impl Operations {
         &self,
         permit: &Permit<act::ViewOperations>,
         cluster: Option<ClusterId>,
+        with_host_tasks: bool,
         before: Option<OperationId>,
         limit: u32,
     ) -> Result<Vec<OperationSummary>, CoreError> {
@@ -177,7 +178,12 @@ impl Operations {
         };
         let limit = limit.clamp(1, MAX_LISTED);
         let visibility = permit.actor().rights.visible_clusters();
-        Ok(self.store.operation_summaries(limit, before, cluster.as_ref(), &visibility).await?)
+        Ok(match cluster.as_ref() {
+            Some(id) if with_host_tasks => {
+                self.store.operation_summaries_with_host_tasks(limit, before, id, &visibility).await?
+            }
+            cluster => self.store.operation_summaries(limit, before, cluster, &visibility).await?,
+        })
     }
 
     /// Returns the details of an operation, with the actions that the actor may take. Key names that the actor may not

@@ -48,7 +48,7 @@ impl OperationCommand {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
         let (args, action, expected_state) = match self {
             Self::List { cluster } => {
-                let operations = list(client, cluster.as_deref()).await?;
+                let operations = list(client, cluster.as_deref(), true).await?;
                 let rows = operations.iter().map(|summary| {
                     [
                         summary.id.to_string(),
@@ -103,7 +103,7 @@ impl OperationSelector {
     async fn detail(&self, client: &Client) -> Result<OperationDetail, Failure> {
         let name = &self.operation;
         // A cluster name can also start with `op-`, so clusters are tried first.
-        let id = match (list(client, Some(name.as_str())).await, name.parse::<OperationId>()) {
+        let id = match (list(client, Some(name.as_str()), false).await, name.parse::<OperationId>()) {
             (Ok(operations), _) => match operations.into_iter().next() {
                 Some(newest) => newest.id,
                 None => return Err(Failure::error(format!("Cluster {name} has no operations."))),
@@ -115,9 +115,9 @@ impl OperationSelector {
     }
 }
 
-async fn list(client: &Client, cluster: Option<&str>) -> Result<Vec<OperationSummary>, Failure> {
+async fn list(client: &Client, cluster: Option<&str>, host_tasks: bool) -> Result<Vec<OperationSummary>, Failure> {
     let path = match cluster {
-        Some(name) => format!("/operations?cluster={}", names::cluster(client, name).await?.id),
+        Some(name) => format!("/operations?cluster={}&host_tasks={host_tasks}", names::cluster(client, name).await?.id),
         None => "/operations".to_owned(),
     };
     client.get(&path).await

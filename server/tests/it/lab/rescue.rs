@@ -4,6 +4,7 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
+use crate::ctl::Ctl;
 use quorate_testkit::app::text;
 use quorate_testkit::json::{ValueExt, failed_checks};
 use quorate_testkit::until::{until, until_some};
@@ -60,6 +61,11 @@ async fn soak_lost_members_that_boot_after_a_quorum_recovery_are_fenced() {
     assert!(finished["log"].items().any(|entry| retried(&entry)), "{}", finished["log"]);
     until(TIMEOUT, "both hosts are fenced", async || tasks(1).await == json!([]) && tasks(2).await == json!([])).await;
     until(TIMEOUT, "the view lists no unfenced host", async || cluster.view().await["unfenced"] == json!([])).await;
+
+    let ctl = Ctl { url: app.url(""), token: app.token().to_owned() };
+    let listed = ctl.json(0, &format!("operation list {}", cluster.id)).await;
+    assert!(listed.items().any(|operation| operation["id"] == fencing_operation), "{listed}");
+    assert_eq!(ctl.json(0, &format!("operation show {}", cluster.id)).await["summary"]["kind"], "rescue_cluster");
     for host in &lab.hosts()[1..] {
         let state = lab.exec(host, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
         assert_eq!(state, "inactive\ndisabled\n", "on {}", host.name);

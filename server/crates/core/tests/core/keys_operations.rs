@@ -281,7 +281,7 @@ async fn bulk_operations_are_audited_and_hide_key_names_from_restricted_users() 
     assert!(anna_rows.iter().any(|(action, object, _)| action == "key.delete_prefix" && object.is_empty()));
     assert!(!format!("{anna_rows:?}").contains("/pay/"), "{anna_rows:#?}");
     let view = fixture.permit_as::<act::ViewOperations>(&anna, Scope::Global).await;
-    let list = fixture.console.operations.operations(&view, None, None, 50).await.unwrap();
+    let list = fixture.console.operations.operations(&view, None, false, None, 50).await.unwrap();
     assert!(list.len() >= 3 && !format!("{list:?}").contains("/pay/"), "{list:#?}");
     for id in &ids {
         let operation = fixture.console.operations.operation(&view, id).await.unwrap();

@@ -89,6 +89,27 @@ impl Store {
         rows.iter().map(summary_from_row).collect()
     }
 
+    /// Like [`Self::operation_summaries`] for a cluster, with the operations that fence or clean up its former members.
+    /// Those lock only a host, and record the cluster by name.
+    pub async fn operation_summaries_with_host_tasks(
+        &self,
+        limit: u32,
+        before: Option<i64>,
+        cluster: &ClusterId,
+        visibility: &ClusterVisibility,
+    ) -> Result<Vec<OperationSummary>> {
+        let query = select_summaries!(
+            "WHERE seq < ?1 AND (?2 IN (SELECT value FROM json_each(?4))) = ?5
+                 AND (cluster = ?2 OR kind = 'finish_removal' AND EXISTS (
+                     SELECT 1 FROM clusters c WHERE c.id = ?2 AND c.created_at <= started_at
+                         AND c.name = plan_json ->> '$.steps[1].lanes[0].actions[0].effect.close_host_task.cluster_name'))
+             ORDER BY seq DESC LIMIT ?3"
+        );
+        let query = query.bind(before.unwrap_or(i64::MAX)).bind(cluster.as_str()).bind(limit);
+        let rows = self.reader().all(cells::bind_visibility(query, visibility)?, READ_ACTION).await?;
+        rows.iter().map(summary_from_row).collect()
+    }
+
     /// The summaries of all unfinished operations, oldest first.
     pub async fn unfinished_operation_summaries(&self) -> Result<Vec<OperationSummary>> {
         let query = select_summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
