@@ -3,7 +3,7 @@
 
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { Api, TOP, addUser, createToken, freePort, newPassword, startConsole } from "../lib/console.mjs";
+import { Api, TOP, addUser, createToken, freePort, newPassword, startConsole, until } from "../lib/console.mjs";
 import { check } from "./check.mjs";
 import { SAMPLE_KEYS, addSampleKeys, takeSnapshot } from "./sample.mjs";
 import { identity, lab, onHost } from "../lib/lab.mjs";
@@ -47,6 +47,7 @@ async function setUp(api, login) {
   say(`writing ${SAMPLE_KEYS.size} sample keys`);
   await addSampleKeys(api, view.id);
   say("taking and verifying a snapshot");
+  await until("the first scheduled snapshot", 60, async () => (await api.list("/snapshots?state=good")).length > 0);
   await takeSnapshot(api, view.id);
   // Written last: a set-up that was cut short is made again.
   writeFileSync(loginFile, JSON.stringify({ ...login, hosts: identity(NUMBERS) }), { mode: 0o600 });

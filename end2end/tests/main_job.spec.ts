@@ -110,7 +110,7 @@ test("a cluster is installed, edited, repaired, backed up and restored @smoke", 
     expect(storedValue(failed)).toBe("final");
   });
 
-  const snapshotRow = page.getByRole("region", { name: "Snapshots", exact: true }).getByRole("row", { name: /Verified/ }).first();
+  const snapshotRow = page.getByRole("region", { name: "Snapshots", exact: true }).getByRole("row", { name: /Verified.*manual/ });
 
   await test.step("take and download a snapshot", async () => {
     await openTab(page, "Backups");

@@ -1,6 +1,8 @@
 //! The setup checklist on the cluster list.
 
-use crate::support::App;
+use crate::support::{App, until};
+use quorate_domain::Role;
+use quorate_testkit::etcd::EtcdCluster;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -24,4 +26,15 @@ async fn checklist_is_shown_to_admins_until_it_is_dismissed() {
     assert!(!admin.html("/").await.contains("Setup checklist"));
     let log = app.audit_log().await.join("\n");
     assert!(log.contains("checklist.confirm") && log.contains("checklist.dismiss"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn daily_schedule_takes_its_first_snapshot_at_once() {
+    let (app, etcd) = tokio::join!(App::with_users(), EtcdCluster::start(1));
+    let api = app.api_as(Role::Admin, true).await;
+    let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
+    let admin = app.logged_in("admin").await;
+    assert_eq!(admin.call("schedule_daily_snapshots", json!({"cluster": id})).await, StatusCode::OK);
+
+    until("the snapshot is good", async || api.get("/snapshots").await[0]["state"] == "good").await;
 }

@@ -200,7 +200,7 @@ impl Findings {
         let toasts = Toasts::get();
         let on_press = self.task.callback(move || async move {
             rpc::snapshots::schedule_daily_snapshots(self.id.get_value()).await?;
-            toasts.show("Snapshots are scheduled for every day at 02:00 UTC.");
+            toasts.show("A snapshot is taken now, and then every day at 02:00 UTC.");
             self.list.try_update(|all| all.retain(|status| status.finding.code != FindingCode::NoBackup));
             Ok(())
         });

@@ -149,7 +149,7 @@ fn backup_fields(form: InstallForm) -> AnyView {
         <section class="panel" aria-label="Backups">
             <h2>"Backups"</h2>
             <CheckBox label="Take a snapshot every day" name="daily_backup" value=form.daily_backup/>
-            <p class="field-hint">"Runs at 02:00 UTC. You can change the schedule and its storage on the cluster's Backups tab."</p>
+            <p class="field-hint">"Runs now, and then at 02:00 UTC. You can change the schedule and its storage on the cluster's Backups tab."</p>
         </section>
     }
     .boxed()

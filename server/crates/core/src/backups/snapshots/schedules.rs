@@ -51,9 +51,14 @@ impl Backups {
         runs.map_err(|errors| Problem::invalid(errors).into())
     }
 
+    /// Its first run is due at once.
     pub async fn create_daily_schedule(&self, permit: &Permit<act::ManageSnapshots>) -> Result<(), CoreError> {
         let (daily, _) = self.daily_schedule(&self.clusters.load_cluster_record(permit.cluster()?).await?).await?;
-        self.create_schedule(permit, daily.settings).await.map(drop)
+        let created = self.create_schedule(permit, daily.settings).await?;
+
+        let mut tx = self.store.begin().await?;
+        tx.update_schedule(&Schedule { next_at: Some(created.at), ..created }).await?;
+        Ok(tx.commit().await?)
     }
 
     pub async fn create_schedule(
@@ -152,6 +157,7 @@ impl Backups {
     }
 
     /// The daily schedule that an install can request, with its audit entry. The caller stores both with the cluster.
+    /// Its first run is due at once.
     pub(crate) async fn daily_schedule(&self, cluster: &ClusterRecord) -> Result<(Schedule, AuditDraft), CoreError> {
         let settings = NewSchedule {
             vault: self.destination(None, Some(&cluster.id), StoragePurpose::NewSchedule).await?.vault.id,
@@ -167,7 +173,7 @@ impl Backups {
         let schedule = Schedule {
             id: ScheduleId::from_random(self.random()),
             cluster: cluster.id.clone(),
-            next_at: next_run(&settings, cluster.created_at),
+            next_at: Some(cluster.created_at),
             next_drill_at: None,
             settings,
             at: cluster.created_at,
@@ -230,6 +236,14 @@ impl Backups {
     }
 
     async fn start_scheduled_run(&self, schedule: &Schedule, due: Timestamp, now: Timestamp) -> Result<(), CoreError> {
+        // An immediate first run waits for the operation that creates the cluster, which can still roll back.
+        if due == schedule.at {
+            let operations = self.store.unfinished_operation_summaries().await?;
+            if operations.iter().any(|operation| operation.cluster.as_ref() == Some(&schedule.cluster)) {
+                return Ok(());
+            }
+        }
+
         // Calculate the next run from `now`, so that this one run replaces all missed runs.
         let run = ScheduledRun { schedule: schedule.id.clone(), due, next: next_run(&schedule.settings, now) };
         let vault = self.vault_row(&schedule.settings.vault).await?;
