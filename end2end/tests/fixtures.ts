@@ -23,6 +23,11 @@ export class TestConsole {
     this.running = await startConsole({ dataDir: this.dataDir, port: this.running?.port, log, args: ["--etcd-download-url", MIRROR, "--reboot-wait-seconds", "0"] });
     this.url = this.running.url;
   }
+  addAdmin(): Login {
+    const login: Login = { name: "ada", password: newPassword(), role: "admin" };
+    addUser(this.dataDir, login.name, login.role, login.password);
+    return login;
+  }
   stop(signal: NodeJS.Signals = "SIGTERM") {
     return this.running!.stop(signal);
   }
