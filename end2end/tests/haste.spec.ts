@@ -2,13 +2,13 @@
 import { expect, test } from "./fixtures";
 import { fillLogin, live, open } from "./steps";
 
-test("a double tap confirms nothing @phone @smoke", async ({ page, freshConsole: server }) => {
+test("a pasted space breaks no name, and a double tap confirms nothing @phone @smoke", async ({ page, freshConsole: server }) => {
   const login = server.addAdmin();
   await open(page, `${server.url}/login`);
-  await fillLogin(page, login.name, login.password);
+  await fillLogin(page, ` ${login.name}\u00a0`, login.password);
   await live(page);
   await open(page, `${server.url}/settings/users`);
-  await page.getByRole("region", { name: "Invite a user" }).getByLabel("Name").pressSequentially("bo");
+  await page.getByRole("region", { name: "Invite a user" }).getByLabel("Name").pressSequentially(" bo ");
   await page.getByRole("button", { name: "Invite", exact: true }).click();
   await page.getByRole("button", { name: "Done" }).click();
   await page.getByRole("row", { name: /^bo / }).getByRole("button", { name: "Edit" }).click();

@@ -348,7 +348,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let (id, name) = view.with_untracked(|v| (v.id.clone(), v.name.clone()));
     let name_mismatch = {
         let name = name.clone();
-        Signal::derive(move || typed_name.with(|t| t.trim() != name))
+        Signal::derive(move || typed_name.with(|t| *t != name))
     };
     let remove = task.callback(move || async move {
         rpc::clusters::forget_cluster(id).await?;

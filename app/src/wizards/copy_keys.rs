@@ -124,13 +124,13 @@ fn form_view(
         <section class="panel" aria-label="Source">
             <h2>{format!("Source: {}", from.name)}</h2>
             <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>
-            <Field label="Source prefix" name="prefix" mono=true value=form.prefix error=task.field_error("prefix") hint=KEY_HINT/>
+            <Field label="Source prefix" name="prefix" verbatim=true mono=true value=form.prefix error=task.field_error("prefix") hint=KEY_HINT/>
             {empty_prefix_warning(form.prefix, warning)}
         </section>
         <section class="panel" aria-label="Destination">
             <h2>"Destination"</h2>
             <Select label="Cluster" name="cluster" value=form.to options=clusters error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/>
-            <Field label="Destination prefix" name="to_prefix" mono=true value=form.to_prefix error=task.field_error("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
+            <Field label="Destination prefix" name="to_prefix" verbatim=true mono=true value=form.to_prefix error=task.field_error("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
             <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=task.field_error("mode")/>
             <p class="muted">"New keys are created without a lease."</p>
         </section>

@@ -47,7 +47,7 @@ fn form_view(
                  matches /apple. The keys are first saved to an encrypted file. Keys written after you \
                  review the plan are not deleted."
             </p>
-            <Field label="Prefix" name="prefix" mono=true value=prefix error=task.field_error("prefix") hint=KEY_HINT/>
+            <Field label="Prefix" name="prefix" verbatim=true mono=true value=prefix error=task.field_error("prefix") hint=KEY_HINT/>
             {empty_prefix_warning(prefix, warning)}
         </section>
     };

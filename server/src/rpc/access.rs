@@ -31,7 +31,7 @@ impl Calls for RequestContext {
 
     async fn redeem_setup(&self, code: SecretInput, name: String, password: SecretInput) -> Result<(), Problem> {
         let code = code.into_secret();
-        let user = self.console.auth.redeem_setup(&code, &name, password.into_secret(), &self.source).await?;
+        let user = self.console.auth.redeem_setup(&code, name.trim(), password.into_secret(), &self.source).await?;
         self.session.start(user).await?;
         self.redirect_if_form_post(routes::ADD_HOSTS);
         Ok(())
@@ -39,8 +39,9 @@ impl Calls for RequestContext {
 
     async fn log_in(&self, name: String, password: SecretInput, next: String) -> Result<LoginStep, Problem> {
         let known_browser = self.session.known_browser().await?;
+        // A form that is posted without WebAssembly has not trimmed the name.
         let outcome =
-            self.console.auth.login(&name, password.into_secret(), &self.source, known_browser.as_ref()).await?;
+            self.console.auth.login(name.trim(), password.into_secret(), &self.source, known_browser.as_ref()).await?;
         let step = self.apply_login(outcome).await?;
         self.redirect_if_form_post(&routes::path_after_login(step, &next));
         Ok(step)

@@ -11,11 +11,16 @@ use leptos::prelude::*;
 
 /// Binds a text input to `value`. Text that a user or password manager entered before hydration is preserved.
 pub(crate) fn bind_text_input(value: RwSignal<String>) -> NodeRef<html::Input> {
+    bind_normalized_input(value, std::convert::identity)
+}
+
+/// The input keeps the text as it was typed, so that a space between two words is not removed before the second.
+fn bind_normalized_input(value: RwSignal<String>, normalize: fn(String) -> String) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
     Effect::new(move |previous_run: Option<()>| {
         let signal_value = value.get();
         let Some(input) = input.get() else { return };
-        let dom_value = input.value();
+        let dom_value = normalize(input.value());
         if previous_run.is_none() && signal_value.is_empty() && !dom_value.is_empty() {
             value.set(dom_value);
         } else if dom_value != signal_value {
@@ -71,7 +76,7 @@ pub(crate) fn bind_checked(checked: Signal<bool>, on_change: Callback<bool>) -> 
     input
 }
 
-/// A single-line input for text, a password or a number.
+/// A single-line input for text, a password or a number. `value` has no surrounding spaces, except for a password.
 #[component]
 pub(crate) fn Field(
     label: &'static str,
@@ -83,7 +88,12 @@ pub(crate) fn Field(
     #[prop(default = "off")] autocomplete: &'static str,
     #[prop(optional)] mono: bool,
     #[prop(optional)] placeholder: &'static str,
+    /// Keeps surrounding spaces, which are significant in keys and search texts.
+    #[prop(optional)]
+    verbatim: bool,
 ) -> AnyView {
+    let normalize: fn(String) -> String =
+        if verbatim || kind == "password" { std::convert::identity } else { |text| text.trim().to_owned() };
     // A URL can contain a password too.
     remember(&name, value, move |text| kind != "password" && !(text.contains("://") && text.contains('@')));
     let id = format!("field-{name}");
@@ -92,7 +102,7 @@ pub(crate) fn Field(
         <div class="field" class:field-mono=mono class:field-wrong=move || error.with(Option::is_some)>
             <label for=id.clone()>{label}</label>
             <input
-                node_ref=bind_text_input(value)
+                node_ref=bind_normalized_input(value, normalize)
                 id=id.clone()
                 name=name
                 type=kind
@@ -103,7 +113,7 @@ pub(crate) fn Field(
                 value=value.get_untracked()
                 aria-describedby=described_by
                 aria-invalid=move || error.with(Option::is_some).to_string()
-                on:input=move |event| value.set(event_target_value(&event))
+                on:input=move |event| value.set(normalize(event_target_value(&event)))
             />
             {hint_and_error(&id, hint, error)}
         </div>

@@ -105,7 +105,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     });
     let confirm = move || required_name.get().map(|name| confirm_field(&name, confirmation, task));
     let can_start = Signal::derive(move || {
-        plan.with(PlanView::can_start) && required_name.get().is_none_or(|name| name == confirmation.read().trim())
+        plan.with(PlanView::can_start) && required_name.get().is_none_or(|name| name == *confirmation.read())
     });
     // If the two-person rule was enabled after planning, the server reports an error on the `reason` field. Show that
     // field.

@@ -251,7 +251,7 @@ fn filter_fields(
     view! {
         <Select label="Member" name="log_member" value=member options=names/>
         <Select label="Level" name="log_level" value=min_level options=levels/>
-        <Field label="Search" name="log_text" value=text/>
+        <Field label="Search" name="log_text" verbatim=true value=text/>
     }
     .boxed()
 }

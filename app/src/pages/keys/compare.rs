@@ -195,7 +195,7 @@ impl CompareState {
             <form class="form wizard" on:submit=submit>
                 <section class="panel" aria-label="Comparison settings">
                     <h2>"Compare the keys of "<bdi>{name}</bdi></h2>
-                    <Field label="Prefix (empty for all keys)" name="prefix" value=self.prefix mono=true hint=KEY_HINT error=task.field_error("prefix")/>
+                    <Field label="Prefix (empty for all keys)" name="prefix" verbatim=true value=self.prefix mono=true hint=KEY_HINT error=task.field_error("prefix")/>
                     <Select label="Compare with" name="other" value=self.target options=options/>
                     <div class="form-grid">
                         <Field label="Source revision (empty for latest)" name="revision" value=self.revision error=task.field_error("revision")/>

@@ -10,7 +10,7 @@ use quorate_domain::{HostId, MemberId};
 use serde_json::Value;
 
 pub(super) async fn cluster(client: &Client, name: &str) -> Result<ClusterView, Failure> {
-    let clusters: Vec<ClusterView> = client.get("/clusters").await?;
+    let (clusters, name): (Vec<ClusterView>, _) = (client.get("/clusters").await?, name.trim());
     let found = clusters.into_iter().find(|view| view.name == name || view.id.as_str() == name);
     found.ok_or_else(|| Failure::error(format!("Cluster {name} not found. Run `quorate ctl clusters`.")))
 }

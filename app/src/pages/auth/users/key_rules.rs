@@ -265,6 +265,7 @@ impl KeyRulesForm {
                 <Field
                     label="Prefix"
                     name=name("prefix")
+                    verbatim=true
                     value=rule_row.prefix
                     mono=true
                     hint=PREFIX_HINT

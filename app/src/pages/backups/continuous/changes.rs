@@ -146,7 +146,7 @@ impl ChangeList {
             <div class="change-range">
                 <Field label="From revision" name="changes_from" mono=true value=self.from error=task.field_error("from_revision")/>
                 <Field label="To revision" name="changes_to" mono=true value=self.to error=task.field_error("to_revision")/>
-                <Field label="Key prefix" name="changes_prefix" mono=true value=self.prefix placeholder="All keys" error=task.field_error("prefix")/>
+                <Field label="Key prefix" name="changes_prefix" verbatim=true mono=true value=self.prefix placeholder="All keys" error=task.field_error("prefix")/>
             </div>
         };
         let button = view! { <Button label="List changes" submit=true busy=task.busy/> };

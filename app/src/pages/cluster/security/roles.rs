@@ -99,7 +99,7 @@ impl PermissionDraft {
         let Self { draft_id, prefix, access, .. } = *self;
         let keys = match &self.fixed_range {
             Some(fixed_range) => view! { <code>{fixed_range.keys()}</code> }.boxed(),
-            None => view! { <Field label="Prefix" name=format!("prefix_{draft_id}") mono=true value=prefix placeholder="/service/"/> }.boxed(),
+            None => view! { <Field label="Prefix" name=format!("prefix_{draft_id}") verbatim=true mono=true value=prefix placeholder="/service/"/> }.boxed(),
         };
         let options: Vec<_> =
             EtcdAccess::ALL.map(|access| (access.as_str().to_owned(), access.as_str().to_owned())).into();

@@ -183,7 +183,7 @@ fn watch_list(browser: KeyBrowser, prefix: Key, is_visible: Signal<bool>, recurs
     });
     view! {
         <div class="watch-tools">
-            <Field label="Filter" name="watch_text" value=text/>
+            <Field label="Filter" name="watch_text" verbatim=true value=text/>
             <Button label=Signal::derive(move || if paused.get() { "Resume" } else { "Pause" }.to_owned()) on_press=pause/>
         </div>
         <p class="muted" role="status">{move || status.get()}</p>

@@ -43,7 +43,7 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     view! {
         <form class="form" on:submit=submit>
             <p>"Source: "<bdi><code>{source_name}</code></bdi>". The new key uses the same lease."</p>
-            <Field label="New name" name="to" value=name mono=true hint=KEY_HINT error=task.field_error("to")/>
+            <Field label="New name" name="to" verbatim=true value=name mono=true hint=KEY_HINT error=task.field_error("to")/>
             <CheckBox label="Keep the original key" name="keep" value=keep disabled=Signal::stored(!can_delete)/>
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">

@@ -65,6 +65,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             <Field
                 label="Prefix (empty for all keys)"
                 name="export_prefix"
+                verbatim=true
                 value=prefix
                 mono=true
                 hint=KEY_HINT

@@ -66,7 +66,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     };
     view! {
         <form class="form" on:submit=submit>
-            <Field label="Key" name="new_key" value=name mono=true hint=KEY_HINT error=task.field_error("key")/>
+            <Field label="Key" name="new_key" verbatim=true value=name mono=true hint=KEY_HINT error=task.field_error("key")/>
             {value_editor("Value", "", value, syntax.into(), value_error)}
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large)>{move || size.with(|(size_label, _)| size_label.clone())}</p>
             <Select label="Encoding" name="new_encoding" value=encoding_name options=encoding_options/>
