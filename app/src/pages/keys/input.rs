@@ -1,5 +1,8 @@
 //! Parses the keys, prefixes, revisions and lease IDs that a user enters.
 
+use crate::components::forms::Button;
+use crate::data::{BoxedView, memo};
+use leptos::prelude::*;
 use quorate_domain::keys::{Key, MAX_KEY_BYTES};
 use quorate_domain::{LeaseId, Problem};
 
@@ -10,7 +13,59 @@ pub(crate) const KEY_HINT: &str =
 /// Parses a non-empty key. Errors are reported at `field`.
 pub(super) fn parse_key(field: &'static str, text: &str) -> Result<Key, Problem> {
     let key = parse_prefix(field, text)?;
+    if has_outer_space(text) {
+        return Err(Problem::field(field, "The key starts or ends with a space. Is the space part of the key?"));
+    }
     if key.is_empty() { Err(Problem::field(field, "Enter a key")) } else { Ok(key) }
+}
+
+fn has_outer_space(text: &str) -> bool {
+    text.trim() != text
+}
+
+/// The answers to the question of [`parse_key`]. Each rewrites `name`, and then submits the form.
+pub(super) fn outer_space_buttons(
+    name: RwSignal<String>,
+    error: Signal<Option<String>>,
+    submit: Callback<()>,
+) -> AnyView {
+    let is_asked = memo(move || error.with(Option::is_some) && name.with(|name| has_outer_space(name)));
+    let button = move |label: &'static str, rewrite: fn(&str) -> String| {
+        let on_press = Callback::new(move |()| {
+            name.update(|name| *name = rewrite(name));
+            submit.try_run(());
+        });
+        view! { <Button label=label on_press=on_press/> }.into_any()
+    };
+
+    let buttons = move || {
+        let remove = button("Remove the spaces", |name| name.trim().to_owned());
+        view! { <div class="form-actions">{remove}{button("Keep the spaces", escape_spaces)}</div> }.boxed()
+    };
+    view! { {move || is_asked.get().then(buttons)} }.into_any()
+}
+
+fn escape_spaces(text: &str) -> String {
+    let escape = |c: char| match c.is_whitespace() {
+        true => c.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect::<Vec<_>>().concat(),
+        false => c.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
+/// Makes the spaces at both ends of each part of a key's path visible.
+pub(super) fn show_outer_spaces(name: &str) -> String {
+    let show = |part: &str| {
+        let (rest, text) = (part.trim_start(), part.trim());
+        let marks = |spaces: &str| "␣".repeat(spaces.chars().count());
+        [
+            marks(part.strip_suffix(rest).unwrap_or_default()),
+            text.to_owned(),
+            marks(rest.strip_prefix(text).unwrap_or_default()),
+        ]
+        .concat()
+    };
+    name.split('/').map(show).collect::<Vec<_>>().join("/")
 }
 
 /// Parses a key prefix, which may be empty. Errors are reported at `field`.
@@ -62,5 +117,14 @@ mod tests {
         for invalid in ["0", "-1", "yesterday", "99999999999999999999"] {
             assert!(parse_revision(invalid).is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn outer_spaces_must_be_confirmed_and_are_shown() {
+        let pasted = " /config/a b\u{a0}";
+        assert!(parse_key("key", pasted).is_err());
+        assert_eq!(parse_key("key", &escape_spaces(pasted)), Ok(Key::raw(pasted)));
+        assert_eq!(parse_key("key", pasted.trim()), Ok(Key::raw("/config/a b")));
+        assert_eq!(show_outer_spaces(pasted), "␣/config/a b␣");
     }
 }

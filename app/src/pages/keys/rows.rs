@@ -4,6 +4,7 @@
 //! with a height attribute, because the content security policy forbids inline styles. Focus stays on the list
 //! (`aria-activedescendant`), because the active row may not be rendered.
 
+use super::input::show_outer_spaces;
 use super::tree::{NavKey, Row, RowKind};
 use crate::components::display::Icon;
 use crate::components::keyed;
@@ -245,7 +246,7 @@ fn content(row: &Row) -> AnyView {
 }
 
 fn entry(row: &Row) -> AnyView {
-    let (head, tail) = split_name(&row.label);
+    let (head, tail) = split_name(&show_outer_spaces(&row.label));
     let tail = (!tail.is_empty()).then(|| view! { <span class="key-tail">{tail}</span> }.boxed());
     let count_or_size = match (&row.kind, row.keys, row.size) {
         (RowKind::Folder(_), Some(keys), _) => format::count(keys),

@@ -5,14 +5,15 @@ use crate::components::display::{Icon, Tone, badge, copy_text};
 use crate::components::layout::Toasts;
 use crate::data::{BoxedView, memo};
 use crate::format;
+use crate::pages::keys::input::show_outer_spaces;
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 
 /// The key's name with a copy button.
 pub(crate) fn title(key: Key) -> AnyView {
     let toasts = Toasts::get();
-    let name = key.to_string();
-    let copied = name.clone();
+    let copied = key.to_string();
+    let name = show_outer_spaces(&copied);
     view! {
         <div class="key-title">
             <h2><bdi><code>{name}</code></bdi></h2>

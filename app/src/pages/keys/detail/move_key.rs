@@ -6,7 +6,7 @@ use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, close_dialog_button, prevent_default};
 use crate::components::layout::Dialog;
 use crate::data::BoxedView;
-use crate::pages::keys::input::{KEY_HINT, parse_key};
+use crate::pages::keys::input::{KEY_HINT, outer_space_buttons, parse_key};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{EditOutcome, MoveKey};
@@ -24,7 +24,7 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     let can_delete = selected.may(Action::DeleteKeys);
     let keep = RwSignal::new(!can_delete);
     let task = RequestTask::new();
-    let submit = prevent_default(move || {
+    let submit = Callback::new(move |()| {
         let parsed = parse_key("to", &name.get_untracked());
         match parsed.and_then(|to| selected.browser.permissions.check(Action::WriteKeys, &to, "to").map(|()| to)) {
             Ok(to) => {
@@ -41,9 +41,10 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     });
     let label = Signal::derive(move || if keep.get() { "Copy" } else { "Rename" }.to_owned());
     view! {
-        <form class="form" on:submit=submit>
+        <form class="form" on:submit=prevent_default(move || _ = submit.try_run(()))>
             <p>"Source: "<bdi><code>{source_name}</code></bdi>". The new key uses the same lease."</p>
             <Field label="New name" name="to" verbatim=true value=name mono=true hint=KEY_HINT error=task.field_error("to")/>
+            {outer_space_buttons(name, task.field_error("to"), submit)}
             <CheckBox label="Keep the original key" name="keep" value=keep disabled=Signal::stored(!can_delete)/>
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">

@@ -9,7 +9,7 @@ use crate::components::layout::Dialog;
 use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::pages::keys::detail::draft::{normalize_value, parse_nonzero_lease_id, parse_syntax, size_text};
-use crate::pages::keys::input::{KEY_HINT, parse_key};
+use crate::pages::keys::input::{KEY_HINT, outer_space_buttons, parse_key};
 use crate::pages::keys::value_editor::{syntax_options, value_editor};
 use crate::rpc;
 use leptos::prelude::*;
@@ -51,7 +51,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             Err(problem) => task.problem.set(Some(problem)),
         }
     };
-    let submit = prevent_default(move || create_key(parse_syntax(&syntax.get_untracked())));
+    let submit = Callback::new(move |()| create_key(parse_syntax(&syntax.get_untracked())));
     let save_anyway = Callback::new(move |()| create_key(Syntax::Any));
     let value_error = task.field_error("value");
     let save_anyway = move || {
@@ -65,8 +65,9 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             .then(|| view! { <Select label="Validation" name="new_syntax" value=syntax options=syntax_options()/> })
     };
     view! {
-        <form class="form" on:submit=submit>
+        <form class="form" on:submit=prevent_default(move || _ = submit.try_run(()))>
             <Field label="Key" name="new_key" verbatim=true value=name mono=true hint=KEY_HINT error=task.field_error("key")/>
+            {outer_space_buttons(name, task.field_error("key"), submit)}
             {value_editor("Value", "", value, syntax.into(), value_error)}
             <p class="muted" class:tone-risk=move || size.with(|(_, large)| *large)>{move || size.with(|(size_label, _)| size_label.clone())}</p>
             <Select label="Encoding" name="new_encoding" value=encoding_name options=encoding_options/>
