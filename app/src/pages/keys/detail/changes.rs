@@ -46,7 +46,7 @@ pub(super) fn draft_diff(selected: SelectedKey, draft: ValueDraft) -> (AnyView, 
 }
 
 /// Drops the equal lines at both ends, so that a change late in a large value is within the diff's limit.
-fn changed_parts(from: &str, to: &str) -> [String; 2] {
+pub(super) fn changed_parts(from: &str, to: &str) -> [String; 2] {
     let [from, to] = [from, to].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let head = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
     let tail = from[head..].iter().rev().zip(to[head..].iter().rev()).take_while(|(a, b)| a == b).count();

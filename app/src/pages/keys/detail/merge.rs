@@ -3,6 +3,7 @@
 //! No change is lost silently: the user reviews the merged text, it must contain no conflict markers, and the write is
 //! conditional again. The server does the merging (`quorate_keys::merge`).
 
+use super::changes::changed_parts;
 use super::draft::{ValueDraft, WriteConflict};
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
@@ -14,7 +15,7 @@ use crate::data::{BoxedView, memo};
 use crate::pages::keys::value_editor::value_editor;
 use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
+use quorate_domain::keys::{Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 
 /// Renders the user's version, the concurrent writer's version and the original, and the editor for the merged text.
 pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: RequestTask) -> AnyView {
@@ -24,15 +25,13 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     let deleted = conflict.theirs.is_none();
     let diff = RwSignal::new(None::<ValueDiff>);
     let diff_task = RequestTask::new();
-    if !deleted {
-        let (from, to) = (draft.expected_revision.get_untracked(), Some(revision));
-        let query = DiffQuery { key: selected.name(), from, to, reveal: selected.revealed() };
-        diff_task.load(diff, move || rpc::keys::value_diff(selected.browser.cluster(), query));
-    }
     let theirs = conflict.theirs.unwrap_or_default();
     // Binary values have no lines to merge, and a deleted key has no value to merge.
     let same_encoding = conflict.encoding == draft.encoding;
     let merge_controls = (!deleted && same_encoding && draft.encoding == Encoding::Text).then(|| {
+        // The original's revision has usually been compacted, so the texts are compared.
+        let [from, to] = changed_parts(&base, &theirs);
+        diff_task.load(diff, move || rpc::keys::diff_texts(selected.browser.cluster(), from, to));
         auto_merge_controls(
             selected,
             draft,
