@@ -8,7 +8,7 @@ mod live;
 use super::location::{self, BrowserLocation, ancestor_folders, folder_of};
 use super::permissions::KeyPermissions;
 use super::rows::Viewport;
-use super::tree::{Row, Tree};
+use super::tree::{Row, Tree, is_overtaken};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -132,6 +132,7 @@ impl KeyBrowser {
         };
         match first_page {
             Ok(page) => {
+                browser.index.set(page.index.clone());
                 browser.update_page_metadata(&page);
                 browser.tree.set(Tree::from_root_page(page));
             }
@@ -194,8 +195,17 @@ impl KeyBrowser {
         });
     }
 
-    fn update_index_state(self, state: Option<IndexState>) {
-        let (Some(state), Some(before)) = (state, self.index.try_get_untracked()) else { return };
+    /// Orders the states of the index.
+    fn index_progress(self) -> Option<(JsonU64, JsonU64)> {
+        self.index.try_with_untracked(|index| (index.revision, index.keys))
+    }
+
+    /// `at_request` is the [`Self::index_progress`] when `state` was requested.
+    fn update_index_state(self, state: IndexState, at_request: Option<(JsonU64, JsonU64)>) {
+        let Some(before) = self.index.try_get_untracked() else { return };
+        if is_overtaken(at_request, self.index_progress(), Some((state.revision, state.keys))) {
+            return;
+        }
         let index_became_ready = before.phase == IndexPhase::Building && state.phase == IndexPhase::Live;
         self.index.set(state);
         if index_became_ready {
@@ -205,7 +215,6 @@ impl KeyBrowser {
     }
 
     fn update_page_metadata(self, page: &KeyPage) {
-        self.index.set(page.index.clone());
         self.source.set(Some(page.source));
         self.note.set(page.note.clone());
     }
@@ -310,6 +319,7 @@ impl KeyBrowser {
             }
         });
         let (cluster, descending) = (self.cluster(), query.descending);
+        let (progress, revision) = (self.index_progress(), self.tree.with_untracked(|tree| tree.revision(&prefix)));
         spawn_local(async move {
             let response = rpc::keys::keys_page(cluster, query).await;
             if self.tree.try_with_untracked(Tree::generation) != Some(generation) {
@@ -317,13 +327,16 @@ impl KeyBrowser {
             }
             match (response, range) {
                 (Ok(page), range) => {
+                    let index = page.index.clone();
                     self.update_page_metadata(&page);
                     self.tree.update(|tree| match range {
-                        LoadRange::First => tree.add_page(&prefix, page, false),
                         LoadRange::NextPage(_) => tree.add_page(&prefix, page, true),
+                        _ if is_overtaken(revision, tree.revision(&prefix), Some(page.revision)) => {}
+                        LoadRange::First => tree.add_page(&prefix, page, false),
                         LoadRange::WindowAfter(after) => tree.patch(&prefix, after.as_ref(), page, descending),
                     });
                     self.problem.set(None);
+                    self.update_index_state(index, progress);
                 }
                 // Only the key index supports this partial reload in the requested order. Fall back to loading the
                 // level from its start.

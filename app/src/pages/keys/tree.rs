@@ -128,6 +128,12 @@ pub(crate) enum NavAction {
 /// The number of rows that Page Up and Page Down move.
 const PAGE_UP_DOWN_ROWS: usize = 12;
 
+/// Whether newer data arrived while a request was in flight. Without an overlap a response always counts, because a
+/// restore can lower the revision.
+pub(crate) fn is_overtaken<T: PartialOrd>(shown_at_request: T, shown: T, response: T) -> bool {
+    shown != shown_at_request && response < shown
+}
+
 /// The loaded part of the key tree.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub(crate) struct Tree {
@@ -232,6 +238,11 @@ impl Tree {
             level.load_state = LoadState::Failed(problem.title.clone());
         }
         self.rebuild_rows();
+    }
+
+    /// The revision of a level's latest page.
+    pub(crate) fn revision(&self, prefix: &Key) -> Option<JsonU64> {
+        self.levels.iter().find(|level| level.prefix == *prefix)?.revision
     }
 
     /// The total number of keys, if known.

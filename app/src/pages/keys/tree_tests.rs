@@ -90,3 +90,10 @@ fn empty_folder_has_a_placeholder_and_reset_clears_the_tree() {
     tree.reset();
     assert_eq!((tree.len(), tree.generation()), (0, before + 1));
 }
+
+#[test]
+fn slow_response_never_replaces_a_newer_one() {
+    assert!(is_overtaken(10, 28, 19));
+    assert!(!is_overtaken(10, 19, 28));
+    assert!(!is_overtaken(28, 28, 19), "the cluster was restored before the request");
+}

@@ -2,7 +2,7 @@
 
 use super::{KeyBrowser, query};
 use crate::clock::sleep;
-use crate::pages::keys::tree::Tree;
+use crate::pages::keys::tree::{Tree, is_overtaken};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{IndexPhase, KeyQuery};
@@ -24,11 +24,12 @@ impl KeyBrowser {
                 continue;
             }
 
+            let progress = self.index_progress();
             let Ok(index) = rpc::keys::key_index(cluster).await else { continue };
             let current =
                 Some((index.revision, self.viewport.rows.try_get_value(), self.tree.try_with_untracked(Tree::len)));
             let is_outdated = index.phase == IndexPhase::Live && shown != current;
-            self.update_index_state(Some(index));
+            self.update_index_state(index, progress);
             if is_outdated && self.refresh_visible_rows().await.is_some() {
                 shown = current;
             }
@@ -47,8 +48,13 @@ impl KeyBrowser {
                 limit: 2 * rows.len() as u32,
                 ..query(prefix.clone(), &location, None)
             };
+            let shown = || self.tree.try_with_untracked(|tree| tree.revision(&prefix)).flatten();
+            let revision = shown();
             let page = rpc::keys::keys_page(self.cluster(), query).await.ok()?;
             self.tree.try_with_untracked(Tree::generation).filter(|current| *current == generation)?;
+            if is_overtaken(revision, shown(), Some(page.revision)) {
+                return None;
+            }
             self.update_in_place(|tree| tree.patch(&prefix, after.as_ref(), page, location.descending));
         }
         Some(())
