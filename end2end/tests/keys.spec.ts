@@ -202,7 +202,8 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     await shotsWideAndNarrow(page, "keys-done");
     await detail(page).getByRole("button", { name: "Save anyway" }).click();
     await expect(storedValue(page)).toHaveText("words");
-    await page.getByRole("button", { name: "Recent changes" }).click();
+    await page.getByRole("button", { name: "More", exact: true }).click();
+    await page.getByRole("menuitem", { name: "Recent changes…" }).click();
     const kept = page.getByRole("dialog", { name: "Recent changes" }).getByRole("listitem").filter({ hasText: "/undo/b" });
     await kept.getByRole("button", { name: "Undo" }).click();
     await expect(page.getByText("Undid the change to /undo/b.")).toBeVisible();
@@ -345,7 +346,7 @@ test("rules for keys open values to a viewer and close them to an operator, and 
   const rule = { cluster: cluster.id, prefix: "/team/", read: true, write: true, delete: true };
   const { viewer, operator } = server.logins;
   const menu = async () => {
-    await page.getByRole("button", { name: "Import / export" }).click();
+    await page.getByRole("button", { name: "More", exact: true }).click();
     const entries = await page.getByRole("menuitem").allInnerTexts();
     await page.keyboard.press("Escape");
     return entries;

@@ -9,7 +9,7 @@ const tree = (page: Page) => page.getByRole("tree", { name: "Keys" });
 const row = (page: Page, name: string) => tree(page).getByTitle(name, { exact: true });
 const detail = (page: Page) => page.getByRole("region", { name: "Selected key" });
 const menu = async (page: Page, entry: string) => {
-  await page.getByRole("button", { name: "Import / export" }).click();
+  await page.getByRole("button", { name: "More", exact: true }).click();
   await page.getByRole("menuitem", { name: entry, exact: true }).click();
 };
 
@@ -100,6 +100,7 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
     await page.keyboard.press("Escape");
 
     // The page was opened after all of this was written.
+    await page.getByRole("searchbox", { name: "Search keys" }).click();
     await page.getByText("Filters", { exact: true }).click();
     await page.getByLabel("Only in /other/").uncheck();
     await page.getByLabel("Search values").uncheck();

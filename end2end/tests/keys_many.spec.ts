@@ -78,7 +78,7 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
     expect(await count(id)).toBe(COUNT);
 
     await open(page, `/clusters/${id}/keys?prefix=${encodeURIComponent("/many/")}`);
-    await page.getByRole("button", { name: "Import / export" }).click();
+    await page.getByRole("button", { name: "More", exact: true }).click();
     // Another cluster comes while the menu is open: the page is not made anew for it.
     const entry = page.getByRole("menuitem", { name: "Export…" });
     await expect(entry).toBeVisible();
@@ -112,7 +112,7 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
 
     // The file that the deletion kept puts them back.
     await open(page, `/clusters/${id}/keys`);
-    await page.getByRole("button", { name: "Import / export" }).click();
+    await page.getByRole("button", { name: "More", exact: true }).click();
     await page.getByRole("menuitem", { name: "Saved files…" }).click();
     const kept = page.getByRole("dialog", { name: "Saved key files" });
     await expect(kept.getByText("backup before deletion").first()).toBeVisible();

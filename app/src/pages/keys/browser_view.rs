@@ -47,6 +47,7 @@ pub(super) fn browser_view(browser: KeyBrowser) -> AnyView {
             <section class="panel keys-list" aria-label="Key list">
                 <ProblemBox problem=browser.problem/>
                 {move || list_pane()}
+                {toolbar::footer(browser)}
             </section>
             <section class="panel keys-detail" class:keys-watched=move || watching.get() aria-label="Selected key">
                 {move || placeholder()}

@@ -39,6 +39,8 @@ pub(super) struct SearchState {
     browser: KeyBrowser,
     clock: Clock,
     pattern: RwSignal<String>,
+    /// The options appear when the search field gets the focus, and stay until the search is left.
+    shows_options: RwSignal<bool>,
     match_mode: RwSignal<String>,
     ignore_case: RwSignal<bool>,
     in_values: RwSignal<bool>,
@@ -68,6 +70,7 @@ impl SearchState {
             browser,
             clock: Clock::get(),
             pattern: text(),
+            shows_options: RwSignal::new(false),
             match_mode: RwSignal::new(MatchMode::Substring.as_str().to_owned()),
             ignore_case: RwSignal::new(false),
             in_values: RwSignal::new(false),
@@ -113,6 +116,11 @@ impl SearchState {
         self.problem.set(None);
         self.pattern.set(String::new());
         self.results.set(None);
+    }
+
+    fn leave(self) {
+        self.clear();
+        self.shows_options.set(false);
     }
 
     fn stop(self) {
@@ -215,7 +223,7 @@ impl SearchState {
         let escape = move |event: ev::KeyboardEvent| {
             if event.key() == "Escape" {
                 event.prevent_default();
-                self.clear();
+                self.leave();
             }
         };
         let mode_options = MatchMode::ALL
@@ -253,18 +261,21 @@ impl SearchState {
                         spellcheck="false"
                         aria-invalid=move || pattern_error.with(Option::is_some).to_string()
                         aria-describedby="keys-search-error"
+                        on:focus=move |_| self.shows_options.set(true)
+                        on:click=move |_| self.shows_options.set(true)
                         on:input=move |event| {
+                            self.shows_options.set(true);
                             self.pattern.set(event_target_value(&event));
                             self.on_input();
                         }
                     />
+                </div>
+                <div class="keys-search-more" hidden=move || !self.shows_options.get()>
+                    <p class="field-error" id="keys-search-error" aria-live="polite">{move || pattern_error.get()}</p>
                     <select node_ref=bind_select(self.match_mode) name="how" aria-label="Match mode" on:change=move |event| self.match_mode.set(event_target_value(&event))>
                         {mode_options}
                     </select>
                     <Button label="Search" submit=true/>
-                </div>
-                <p class="field-error" id="keys-search-error" aria-live="polite">{move || pattern_error.get()}</p>
-                <div class="keys-search-more">
                     {move || folder_checkbox()}
                     {values_checkbox}
                     <CheckBox label="Ignore case" name="ignore_case" value=self.ignore_case/>
@@ -343,7 +354,7 @@ impl SearchState {
             on_rendered: Callback::new(|_| {}),
         };
         let stop = Callback::new(move |()| self.stop());
-        let clear = Callback::new(move |()| self.clear());
+        let clear = Callback::new(move |()| self.leave());
         let resume = Callback::new(move |()| self.resume());
         let button = move || match (self.busy.get(), has_more.get()) {
             (true, _) => view! { <Button label="Stop" variant=ButtonVariant::Bare on_press=stop/> }.into_any(),
@@ -355,7 +366,7 @@ impl SearchState {
         let has_hits = memo(move || count.get() > 0);
         let escape = move |event: ev::KeyboardEvent| {
             if event.key() == "Escape" {
-                self.clear();
+                self.leave();
             }
         };
         view! {

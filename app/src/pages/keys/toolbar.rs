@@ -1,4 +1,5 @@
-//! The toolbar above the key list: search, actions, key count, index state and listing options.
+//! The toolbar above the key list, with the search and the actions, and the line below it, with the index state and the
+//! listing options.
 
 pub(super) mod bulk_menu;
 mod export;
@@ -10,7 +11,8 @@ mod sizes;
 
 use super::browser::KeyBrowser;
 use super::search::SearchState;
-use crate::components::forms::{Button, ButtonVariant, open_dialog_button};
+use crate::components::forms::{Button, ButtonVariant};
+use crate::components::layout::MenuAction;
 use crate::data::{BoxedView, memo};
 use crate::format;
 use bulk_menu::BulkMenu;
@@ -18,6 +20,32 @@ use leptos::prelude::*;
 use quorate_domain::keys::{IndexPhase, IndexState, Key, Source};
 
 pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkMenu) -> AnyView {
+    let [new_key_open, recent_changes_open, settings_open] = [false; 3].map(RwSignal::new);
+    let open_dialog = |dialog: RwSignal<bool>| Callback::new(move |()| dialog.set(true));
+    let permissions = browser.permissions;
+    let new_key = permissions.can_write.then(|| {
+        view! { <Button label="New key" variant=ButtonVariant::Primary on_press=open_dialog(new_key_open)/> }.into_any()
+    });
+
+    let entries = [
+        permissions.can_write.then(|| ("Recent changes…", MenuAction::Run(open_dialog(recent_changes_open)))),
+        permissions.can_manage.then(|| ("Settings…", MenuAction::Run(open_dialog(settings_open)))),
+    ];
+    view! {
+        <div class="keys-tools">
+            {search.form()}
+            <div class="page-actions">{new_key}{bulk_menu.menu(entries.into_iter().flatten().collect())}</div>
+        </div>
+        {new_key::dialog(browser, new_key_open)}
+        {recent_changes::dialog(browser, recent_changes_open)}
+        {export::dialog(browser, bulk_menu.export_open)}
+        {saved_files::dialog(browser, bulk_menu.saved_files_open)}
+        {permissions.can_manage.then(|| settings::dialog(browser, settings_open))}
+    }
+    .boxed()
+}
+
+pub(super) fn footer(browser: KeyBrowser) -> AnyView {
     let status = memo(move || {
         let keys = browser.tree.with(super::tree::Tree::total_keys);
         browser.index.with(|index| index_status_text(index, browser.source.get(), keys))
@@ -38,26 +66,7 @@ pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkM
         let note = browser.note.get();
         (!note.is_empty()).then(|| view! { <p class="muted">{note}</p> })
     };
-    let (new_key_open, recent_changes_open) = (RwSignal::new(false), RwSignal::new(false));
-    let write_buttons = browser.permissions.can_write.then(|| {
-        let create = Callback::new(move |()| new_key_open.set(true));
-        view! {
-            <Button label="New key" variant=ButtonVariant::Primary on_press=create/>
-            {open_dialog_button("Recent changes", recent_changes_open)}
-        }
-        .into_any()
-    });
-    let settings_open = RwSignal::new(false);
-    let settings_button = browser.permissions.can_manage.then(|| open_dialog_button("Settings…", settings_open));
     view! {
-        <div class="keys-tools">
-            {search.form()}
-            <div class="page-actions">
-                {write_buttons}
-                {bulk_menu.menu()}
-                {settings_button}
-            </div>
-        </div>
         <div class="keys-state">
             <div>
                 <p role="status">{move || status.get()}</p>
@@ -66,11 +75,6 @@ pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkM
             </div>
             {listing_options(browser)}
         </div>
-        {new_key::dialog(browser, new_key_open)}
-        {recent_changes::dialog(browser, recent_changes_open)}
-        {export::dialog(browser, bulk_menu.export_open)}
-        {saved_files::dialog(browser, bulk_menu.saved_files_open)}
-        {browser.permissions.can_manage.then(|| settings::dialog(browser, settings_open))}
     }
     .boxed()
 }

@@ -6,7 +6,7 @@
 use super::sizes::SizeScan;
 use crate::components::display::Icon;
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::components::layout::{MenuAction, menu};
+use crate::components::layout::{MenuAction, MenuEntry, menu};
 use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::permissions::KeyPermissions;
@@ -43,16 +43,16 @@ impl BulkMenu {
         self.browser.select(None);
     }
 
-    /// Renders the menu, or nothing if the user may run none of its actions.
-    pub(crate) fn menu(self) -> AnyView {
+    /// Renders the menu, which ends with `others`; nothing if it has no entry.
+    pub(crate) fn menu(self, others: Vec<MenuEntry>) -> AnyView {
         let current_folder = memo(move || self.browser.current_folder());
         let allowed = memo(move || {
             current_folder.with(|current_folder| BulkPermissions::for_folder(self.browser.permissions, current_folder))
         });
-        view! { {move || self.menu_view(allowed.get(), current_folder)} }.into_any()
+        view! { {move || self.menu_view(allowed.get(), current_folder, &others)} }.into_any()
     }
 
-    fn menu_view(self, allowed: BulkPermissions, current_folder: Memo<Key>) -> AnyView {
+    fn menu_view(self, allowed: BulkPermissions, current_folder: Memo<Key>, others: &[MenuEntry]) -> AnyView {
         let link_to = |page: routes::BulkKeyPage| {
             MenuAction::Link(Signal::derive(move || {
                 current_folder.with(|current_folder| routes::bulk_keys(&self.browser.cluster(), page, current_folder))
@@ -85,13 +85,14 @@ impl BulkMenu {
         ]
         .into_iter()
         .filter_map(|(allowed, label, action)| allowed.then_some((label, action)))
+        .chain(others.iter().copied())
         .collect();
         if entries.is_empty() {
             return ().into_any();
         }
         let caption = Signal::derive(move || current_folder.with(scope_caption));
-        let content = view! { <span>"Import / export"</span>{Icon::Down.view()} }.into_any();
-        menu("Import / export", ("button", content), caption, entries)
+        let content = view! { <span>"More"</span>{Icon::Down.view()} }.into_any();
+        menu("More", ("button", content), caption, entries)
     }
 
     /// Opens the dialog that restores the snapshot's keys under `prefix` to a cluster.
