@@ -1,5 +1,7 @@
 //! A line diff. Changes are marked by a sign as well as by colour.
 
+mod inline;
+
 use crate::data::BoxedView;
 use crate::format;
 use leptos::prelude::*;
@@ -36,13 +38,19 @@ pub(crate) fn diff_view(lines: &[DiffLine]) -> AnyView {
 fn rows(lines: &[DiffLine]) -> Vec<AnyView> {
     lines
         .iter()
-        .map(|line| {
+        .zip(inline::split_lines(lines))
+        .map(|(line, parts)| {
             let (class, sign) = match line.change {
                 DiffChange::Same => ("diff-line", " "),
                 DiffChange::Added => ("diff-line diff-added", "+"),
                 DiffChange::Removed => ("diff-line diff-removed", "−"),
             };
-            view! { <span class=class>{format!("{sign} {}\n", line.text)}</span> }.boxed()
+            let part = |(is_changed, text): (bool, String)| match is_changed {
+                true => view! { <mark>{text}</mark> }.boxed(),
+                false => text.into_any(),
+            };
+            let parts: Vec<AnyView> = parts.into_iter().filter(|(_, text)| !text.is_empty()).map(part).collect();
+            view! { <span class=class>{format!("{sign} ")}{parts}"\n"</span> }.boxed()
         })
         .collect()
 }
