@@ -30,19 +30,24 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
         ),
         K::MoveData => (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/move-data")), Some("move the data")),
         K::MoveMembers => (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/move")), Some("move to other hosts")),
-        K::RescueCluster => (EntryPoint::ClusterForm(routes::rescue), None),
+        K::RescueCluster => (EntryPoint::ClusterForm(routes::rescue), Some("recover from quorum loss")),
+        K::RestoreInPlace => {
+            (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/restore")), Some("restore a snapshot"))
+        }
         K::ShrinkCluster => (EntryPoint::ClusterForm(routes::shrink), Some("shrink")),
         K::UpgradeCluster => (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/upgrade")), Some("upgrade etcd")),
-        K::DowngradeCluster => (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/downgrade")), None),
+        K::DowngradeCluster => {
+            (EntryPoint::ClusterForm(|id| format!("/clusters/{id}/downgrade")), Some("downgrade etcd"))
+        }
         K::ReplaceMember => (EntryPoint::MemberForm("replace"), None),
         K::UpdateMemberUrls => (EntryPoint::MemberForm("addresses"), None),
         K::Compact => (EntryPoint::Review("Compact"), None),
         K::Defragment => (EntryPoint::Review("Defragment"), Some("defragment")),
         K::ReclaimSpace => (EntryPoint::Review("Reclaim space"), Some("reclaim space")),
         K::RepairCorruption => (EntryPoint::Review("Repair"), None),
-        K::EnableTls => (EntryPoint::Review("Enable TLS"), None),
-        K::RenewCertificates => (EntryPoint::Review("Renew"), None),
-        K::RotateCa => (EntryPoint::Review("Rotate"), None),
+        K::EnableTls => (EntryPoint::Review("Enable TLS"), Some("enable TLS")),
+        K::RenewCertificates => (EntryPoint::Review("Renew"), Some("renew certificates")),
+        K::RotateCa => (EntryPoint::Review("Rotate"), Some("rotate the CA")),
         K::FinishRemoval => (EntryPoint::Review("Finish"), None),
         K::MaintainHost => (EntryPoint::Review("Begin maintenance"), None),
         K::RebootHosts => (EntryPoint::Review("Reboot"), Some("reboot hosts")),
@@ -55,14 +60,10 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
         K::SetAuthentication => (EntryPoint::Review("Apply"), None),
         K::StartMembers => (EntryPoint::Review("Start"), Some("start stopped members")),
         K::UndoChanges => (EntryPoint::Review("Undo changes"), None),
-        K::UninstallCluster => (EntryPoint::Review("Uninstall"), None),
-        K::AdoptCluster
-        | K::CopyKeys
-        | K::DeleteKeys
-        | K::InstallCluster
-        | K::RestoreInPlace
-        | K::RestoreNew
-        | K::RotateSshKey => (EntryPoint::OtherPage, None),
+        K::UninstallCluster => (EntryPoint::Review("Uninstall"), Some("uninstall")),
+        K::AdoptCluster | K::CopyKeys | K::DeleteKeys | K::InstallCluster | K::RestoreNew | K::RotateSshKey => {
+            (EntryPoint::OtherPage, None)
+        }
     }
 }
 
@@ -131,7 +132,6 @@ mod tests {
                 (K::InstallCluster, _) => routes::INSTALL.to_owned(),
                 (K::CopyKeys, _) => routes::bulk_keys(&id, routes::BulkKeyPage::Copy, &Key::default()),
                 (K::DeleteKeys, _) => routes::bulk_keys(&id, routes::BulkKeyPage::Delete, &Key::default()),
-                (K::RestoreInPlace, _) => routes::restore_in_place(&id, &snapshot),
                 (K::RestoreNew, _) => routes::restore_new(&snapshot),
                 _ => path(&id, kind, None),
             };

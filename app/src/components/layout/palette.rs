@@ -94,6 +94,8 @@ fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
         (Action::RunDangerous, "Install a cluster", ACTION_KIND, routes::INSTALL),
         (Action::RunDangerous, "Adopt a cluster", ACTION_KIND, routes::ADOPT),
         (Action::ManageHosts, "Add hosts", ACTION_KIND, routes::ADD_HOSTS),
+        (Action::ManageUsers, "Invite a user", ACTION_KIND, routes::USERS),
+        (Action::ConfigureClusters, "Silence an alert", ACTION_KIND, routes::ALERTS),
         (Action::ViewClusters, "Alerts", "Page", routes::ALERTS),
         (Action::ViewAudit, "Audit log", "Page", routes::AUDIT),
     ];
@@ -118,6 +120,12 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
         (Action::ViewClusters, "activity", "Page", routes::cluster_activity(id)),
         (Action::CheckHosts, "logs", "Page", routes::cluster_logs(id)),
         (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
+        (Action::ViewClusters, "maintenance", "Page", routes::cluster_maintenance(id)),
+        (Action::ViewClusters, "connect a client", "Page", routes::cluster_connect(id)),
+        (Action::TakeSnapshots, "take a snapshot", ACTION_KIND, routes::cluster_backups(id)),
+        (Action::ReadSnapshots, "download a snapshot", ACTION_KIND, routes::cluster_backups(id)),
+        (Action::WriteKeys, "new key", ACTION_KIND, routes::cluster_keys(id)),
+        (Action::RunDangerous, "remove or replace a member", ACTION_KIND, routes::cluster(id)),
     ];
     let actions = OperationKind::ALL.iter().filter_map(|&kind| {
         Some((kind.permission(), kinds::entry_point(kind).1?, ACTION_KIND, kinds::path(id, kind, None)))
@@ -151,11 +159,15 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
         }
         matching_entries(&candidates, &query)
     });
+    Effect::new(move |_| {
+        if !palette.open.get() {
+            query.set(String::new());
+            selected.set(0);
+        }
+    });
     let navigator = Navigator::get();
     let navigate = move |entry: PaletteEntry| {
         palette.open.set(false);
-        query.set(String::new());
-        selected.set(0);
         navigator.go(entry.href);
     };
     let on_key = move |event: ev::KeyboardEvent| {
@@ -217,6 +229,9 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
             <ul class="palette-list" id="palette-list" role="listbox" aria-label="Results">
                 {move || results.get().into_iter().enumerate().map(option).collect_view()}
             </ul>
+            <p class="muted" role="status">
+                {move || results.with(Vec::is_empty).then_some("Nothing matches among the pages and actions of your role.")}
+            </p>
         </Dialog>
     }
     .boxed()
@@ -249,5 +264,18 @@ mod tests {
         assert_eq!(labels("host"), ["Hosts", "Add hosts", "lab1"]);
         assert_eq!(labels("lab host"), ["lab1"]);
         assert!(labels("zzz").is_empty());
+    }
+
+    #[test]
+    fn finds_the_actions_that_the_role_allows() {
+        let labels = |role, query| {
+            let entries = cluster_entries(&Rights::from_role(role), &ClusterId::from_random([1; 10]), "demo");
+            Vec::from_iter(matching_entries(&entries, query).into_iter().map(|entry| entry.label))
+        };
+        assert_eq!(labels(Role::Admin, "restore"), ["demo: restore a snapshot"]);
+        assert_eq!(labels(Role::Operator, "snapshot"), ["demo: take a snapshot"]);
+        for query in ["quorum", "certificate", "tls", "uninstall", "remove member"] {
+            assert!(!labels(Role::Admin, query).is_empty(), "{query}");
+        }
     }
 }
