@@ -14,7 +14,9 @@ pub(crate) mod keys;
 pub(crate) mod notifications;
 pub(crate) mod operations;
 
+use crate::components::clusters::context::cluster_context;
 use crate::components::load;
+use crate::components::manual::wizard_link;
 use crate::data::{BoxedView, PageData, memo};
 use crate::error::AppError;
 use leptos::prelude::*;
@@ -41,7 +43,14 @@ pub(crate) fn page_head(title: &'static str, actions: AnyView) -> AnyView {
     .boxed()
 }
 
-/// Renders a page's heading, followed by `content` when `data` has loaded.
+/// The heading of a wizard or a plan, with the cluster in the URL path and the wizard's section of the manual.
+pub(crate) fn wizard_head(title: &'static str) -> AnyView {
+    let id = path_id();
+    view! { {cluster_context(memo(move || id.get().parse().ok()))}{page_head(title, wizard_link().into_any())} }
+        .into_any()
+}
+
+/// Renders a wizard's heading, followed by `content` when `data` has loaded.
 pub(crate) fn load_page<T>(
     title: &'static str,
     data: PageData<T>,
@@ -50,7 +59,7 @@ pub(crate) fn load_page<T>(
 where
     T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
 {
-    view! { {page_head(title, ().into_any())}{load(data, content)} }.boxed()
+    view! { {wizard_head(title)}{load(data, content)} }.boxed()
 }
 
 /// Binds the browser tab's title to `text`.

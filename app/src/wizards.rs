@@ -29,11 +29,10 @@ use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::saved_input::SavedInput;
 use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default, select_options};
-use crate::components::manual::with_wizard_link;
 use crate::components::operations::plan_review::PlanReview;
 use crate::data::{BoxedView, PageData, memo};
 use crate::error::AppError;
-use crate::pages::{load_by_path_id, page_head};
+use crate::pages::{load_by_path_id, wizard_head};
 use crate::rpc;
 use leptos::context::Provider;
 use leptos::prelude::*;
@@ -270,7 +269,7 @@ fn review_page(
 ) -> AnyView {
     let failed = memo(move || task.problem.with(Option::is_some));
     view! {
-        {page_head(heading, ().into_any())}
+        {wizard_head(heading)}
         {options}
         <ProblemBox problem=task.problem/>
         {move || match plan.get() {
@@ -294,7 +293,7 @@ fn form_or_review(
     view! {
         {move || match plan.get() {
             Some(plan) => view! { <PlanReview plan=plan run_label=run_label back=back/> }.boxed(),
-            None => view! { <Provider value=saved>{with_wizard_link(form.with_value(|form| form()))}</Provider> }.boxed(),
+            None => view! { <Provider value=saved>{form.with_value(|form| form())}</Provider> }.boxed(),
         }}
     }
     .into_any()

@@ -19,6 +19,7 @@ const button = (page: Page, name: string) => page.getByRole("button", { name, ex
 async function start(page: Page, action: string, password: string) {
   await expect(reviewPart(page, "Way back")).toBeVisible({ timeout: 60_000 });
   const plan = page.getByRole("region", { name: "Plan", exact: true });
+  if (action !== "Install") await expect(page.locator(".cluster-context")).toHaveText(/^demo.*voters/);
   const name = plan.getByLabel("Name", { exact: true });
   if (await name.isVisible()) await name.fill("demo");
 

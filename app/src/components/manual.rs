@@ -12,9 +12,8 @@ pub(crate) fn manual_link(section: &str) -> AnyView {
     view! { <a class="manual-link" href=href target="_blank">"Learn more"</a> }.boxed()
 }
 
-/// Puts a link to the current wizard's section above its `form`.
-pub(crate) fn with_wizard_link(form: AnyView) -> AnyView {
-    let kind = use_location().pathname.with_untracked(|path| kinds::kind_for_wizard_path(path));
-    let link = kind.map(|kind| manual_link(manual::section_for_operation(kind)));
-    view! { <p class="wizard-manual">{link}</p>{form} }.into_any()
+/// A link to the current wizard's section.
+pub(crate) fn wizard_link() -> Option<AnyView> {
+    let kind = use_location().pathname.with_untracked(|path| kinds::kind_for_wizard_path(path))?;
+    Some(manual_link(manual::section_for_operation(kind)))
 }

@@ -45,7 +45,7 @@ use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, memo, refresh_signal};
-use crate::live::{ClusterSignal, LiveStore, StreamState, stale_since};
+use crate::live::{ClusterSignal, LiveStore};
 use crate::navigate::Navigator;
 use crate::pages::operations::approvals::pending_approvals_panel;
 use crate::pages::operations::operations_table;
@@ -232,16 +232,7 @@ fn cluster_header(view: ClusterSignal) -> AnyView {
     let facts = view.clone();
     let notes_view = view.clone();
     let approval_view = view.clone();
-    let health = memo(move || {
-        let stream_off = live.state() == StreamState::Off;
-        view.with(|v| {
-            let now = clock.now();
-            match stale_since(v.taken_at, now, v.tick_millis).filter(|_| !stream_off) {
-                None if live.is_closed_for_restore(v) => fleet_rows::closed_cell(),
-                stale => fleet_rows::health_cell(v, stale, now),
-            }
-        })
-    });
+    let health = memo(move || view.with(|view| fleet_rows::live_health_cell(live, view, clock.now())));
     let backups = {
         let id = id.clone();
         memo(move || live.backups().get(&id))

@@ -6,7 +6,7 @@ use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, Tone, empty_state, text_note, time};
 use crate::components::forms::bind_checked;
 use crate::data::{BoxedView, memo};
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::pages::{not_found_error, path_id, wizard_head};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -40,7 +40,7 @@ pub(crate) fn CleanUp() -> AnyView {
         None => view! { <div role="status">{text_note(Tone::Busy, "Searching for leftover files…")}</div> }.boxed(),
     };
     let content = form_or_review(plan, "Delete", move || view! { {move || form()} }.into_any());
-    view! { {page_head("Clean up", ().into_any())}<ProblemBox problem=listing.problem/>{content} }.boxed()
+    view! { {wizard_head("Clean up")}<ProblemBox problem=listing.problem/>{content} }.boxed()
 }
 
 fn form_view(

@@ -1,6 +1,7 @@
 //! The rows of the cluster list. A stale view is never shown as healthy, and a silenced alarm keeps its message.
 
 use crate::components::display::{Cell, Column, Row, Tone};
+use crate::live::{LiveStore, StreamState, stale_since};
 use crate::{format, routes, sorting};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::fleet::MaintenancePhase;
@@ -24,6 +25,14 @@ pub(crate) const HEALTH_COLUMN: usize = 1;
 /// The state of a cluster or member that a restore keeps closed to clients.
 pub(crate) fn closed_cell() -> Cell {
     Cell::badge(Tone::Risk, "Closed for restore")
+}
+
+/// The health as a page's header shows it.
+pub(crate) fn live_health_cell(live: LiveStore, view: &ClusterView, now: Timestamp) -> Cell {
+    match stale_since(view.taken_at, now, view.tick_millis).filter(|_| live.state() != StreamState::Off) {
+        None if live.is_closed_for_restore(view) => closed_cell(),
+        stale => health_cell(view, stale, now),
+    }
 }
 
 /// The tone of a cluster's health badge. An unfenced host (one that a quorum recovery excluded, but on which etcd can

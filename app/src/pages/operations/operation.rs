@@ -5,6 +5,7 @@
 
 use super::move_status::move_panel;
 use crate::clock::Clock;
+use crate::components::clusters::context::cluster_context;
 use crate::components::clusters::pending_operation::OLD_QUORUM_ADVICE;
 use crate::components::display::{Note, ProblemBox, Tone, badge, copy_text, time};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
@@ -64,6 +65,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
         {browser_tab_title(title)}
+        {cluster_context(memo(move || run.with(|r| r.detail.summary.cluster.clone())))}
         <header class="page-head">
             <h1>{move || title()}</h1>
             <div class="page-actions"><CopyRunbookButton run=run/>{print_button()}</div>
