@@ -13,14 +13,13 @@ test.describe.configure({ timeout: 480_000 });
 
 const banner = (page: Page): Locator => page.locator(".banner");
 
-/** The labels of the buttons that are filled with the accent colour. An open dialog covers the page. */
+/** The labels of the buttons that are filled with the accent or the warning colour. An open dialog covers the page. */
 function filledButtons(): string[] {
   const probe = document.body.appendChild(document.createElement("a"));
-  probe.className = "button-primary";
-  const accent = getComputedStyle(probe).backgroundColor;
+  const fills = ["button-primary", "button-destructive"].map((className) => getComputedStyle(Object.assign(probe, { className })).backgroundColor);
   probe.remove();
   return [...(document.querySelector("dialog[open]") ?? document).querySelectorAll<HTMLElement>(".button")]
-    .filter((button) => button.checkVisibility() && getComputedStyle(button).backgroundColor === accent)
+    .filter((button) => button.checkVisibility() && fills.includes(getComputedStyle(button).backgroundColor))
     .map((button) => button.innerText);
 }
 

@@ -6,6 +6,8 @@ use leptos::prelude::*;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ButtonVariant {
     Primary,
+    /// The primary button of a page that destroys something.
+    Destructive,
     Plain,
     Danger,
     Bare,
@@ -15,6 +17,7 @@ impl ButtonVariant {
     pub(crate) fn class(self) -> &'static str {
         match self {
             Self::Primary => "button button-primary",
+            Self::Destructive => "button button-primary button-destructive",
             Self::Plain => "button",
             Self::Danger => "button button-danger",
             Self::Bare => "button button-bare",

@@ -52,6 +52,14 @@ fn confirmation_name(plan: &PlanView, live: LiveStore) -> Option<String> {
     (!safe).then_some(name)
 }
 
+/// Whether `plan` deletes or replaces data, removes a member or stops writes.
+fn is_destructive(plan: &PlanView) -> bool {
+    use OperationKind as K;
+    let deletes =
+        matches!(OperationKind::parse(&plan.kind), Some(K::CleanUp | K::Compact | K::DeleteKeys | K::ShrinkCluster));
+    deletes || plan.confirm.is_some()
+}
+
 /// Builds the request that starts the displayed plan.
 fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequest {
     StartRequest {
@@ -66,6 +74,7 @@ fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequ
 /// Shows a plan for review. `run_label` is the start button's label, such as "Install". `back` returns to the form.
 #[component]
 pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback<()>) -> AnyView {
+    let variant = if is_destructive(&plan) { ButtonVariant::Destructive } else { ButtonVariant::Primary };
     let plan = RwSignal::new(plan);
     let changes = RwSignal::new(None::<Vec<String>>);
     let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
@@ -132,7 +141,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
                 {move || needs_approval.get().then(|| approval_fields(reason, task))}
                 <ProblemBox problem=task.general_error()/>
                 <div class="form-actions">
-                    <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=Signal::derive(move || !can_start.get()) on_press=start/>
+                    <Button label=label variant=variant busy=task.busy disabled=Signal::derive(move || !can_start.get()) on_press=start/>
                     <Button label="Back" on_press=back/>
                 </div>
                 <p class="muted" role="status">
@@ -266,5 +275,14 @@ mod tests {
         let view = sample::view("demo", 5, 5);
         assert!(!is_safe_removal(&plan(OperationKind::ReplaceMember, Verdict::Pass), &view));
         assert!(!is_safe_removal(&plan(OperationKind::RemoveMember, Verdict::Warn), &view));
+    }
+
+    #[test]
+    fn a_deletion_or_a_typed_confirmation_makes_a_plan_destructive() {
+        let with = |kind, confirm: Option<&str>| {
+            is_destructive(&PlanView { confirm: confirm.map(Into::into), ..plan(kind, Verdict::Pass) })
+        };
+        assert!(with(OperationKind::RestoreInPlace, Some("demo")) && with(OperationKind::CleanUp, None));
+        assert!(!with(OperationKind::AddMember, None));
     }
 }

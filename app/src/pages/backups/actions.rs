@@ -246,7 +246,9 @@ impl SnapshotDialogs {
     }
 
     fn button(self, item: &ActionItem, snapshot: &Snapshot) -> AnyView {
-        let (label, button_variant) = (item.label, ButtonVariant::Plain);
+        let label = item.label;
+        let button_variant =
+            if item.action == SnapshotAction::Delete { ButtonVariant::Danger } else { ButtonVariant::Plain };
         match item.action.clone() {
             SnapshotAction::Navigate(href) => view! { <a class=button_variant.class() href=href>{label}</a> }.boxed(),
             SnapshotAction::Download(href) => {
@@ -256,7 +258,7 @@ impl SnapshotDialogs {
             action => {
                 let snapshot = snapshot.clone();
                 let on_press = Callback::new(move |()| self.run(&action, &snapshot));
-                view! { <Button label=label busy=self.task.busy on_press=on_press/> }.into_any()
+                view! { <Button label=label variant=button_variant busy=self.task.busy on_press=on_press/> }.into_any()
             }
         }
     }
