@@ -7,7 +7,7 @@ use crate::format;
 use leptos::prelude::*;
 use quorate_domain::operations::plan::EffectView;
 
-/// Counts effects by kind, for example `4 commands · 2 files`.
+/// Counts effects by kind, for example `4 commands · 2 files`. Work on the console is not counted.
 pub(crate) fn effect_summary(effects: &[EffectView]) -> String {
     let count = |predicate: fn(&EffectView) -> bool| effects.iter().filter(|e| predicate(e)).count();
     let parts = [
@@ -15,11 +15,10 @@ pub(crate) fn effect_summary(effects: &[EffectView]) -> String {
         (count(|e| matches!(e, EffectView::PutFile { .. })), "file"),
         (count(|e| matches!(e, EffectView::Etcd { .. })), "etcd call"),
         (count(|e| matches!(e, EffectView::Wait { .. })), "wait"),
-        (count(|e| matches!(e, EffectView::Record { .. })), "console update"),
     ];
     let labels: Vec<String> =
         parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, noun)| format::plural(n, noun)).collect();
-    if labels.is_empty() { "none".into() } else { labels.join(" · ") }
+    if labels.is_empty() { "on the console".into() } else { labels.join(" · ") }
 }
 
 /// A collapsible list of effects, with their counts as the summary.
@@ -82,6 +81,6 @@ mod tests {
         let run = EffectView::Run { host: "a".into(), command: "id".into(), unless: String::new() };
         let call = EffectView::Etcd { call: "endpoint status".into() };
         assert_eq!(effect_summary(&[run.clone(), run, call]), "2 commands · 1 etcd call");
-        assert_eq!(effect_summary(&[]), "none");
+        assert_eq!(effect_summary(&[]), "on the console");
     }
 }
