@@ -20,6 +20,7 @@ test("a cleanup deletes a removed member's data while another host is down @soak
   const review = page.getByRole("button", { name: "Review the plan" });
   await review.click();
   await expect(page.getByText("Select at least one item")).toBeVisible();
+  await expect(page.getByRole("checkbox", { name: "Select those without consequences" })).toBeVisible();
   await page.getByRole("checkbox", { name: "Select all" }).check();
   await expect(data).toBeChecked();
   await expect(page.getByText("Select at least one item")).toBeHidden();

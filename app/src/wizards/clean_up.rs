@@ -60,6 +60,9 @@ fn form_view(
     }
 
     let all = check_box(format!("Select all: {}", total(found.items.iter())), &found.items, selection);
+    let harmless = Vec::from_iter(found.items.iter().filter(|item| item.consequence.is_none()).cloned());
+    let preset =
+        check_box(format!("Select those without consequences: {}", total(harmless.iter())), &harmless, selection);
     let locations: Vec<AnyView> =
         found.items.chunk_by(|a, b| a.location == b.location).map(|items| location_panel(items, selection)).collect();
 
@@ -70,7 +73,7 @@ fn form_view(
     let fields = view! {
         <p class="muted">"Operations keep the data and the files that they replace. Select the items that you no longer need."</p>
         {unchecked}
-        <div class="leftover-total">{all}</div>
+        <div class="leftover-total">{preset}{all}</div>
         {locations}
         <p class="leftover-total" role="status">{move || selected.get()}</p>
         <p class="field-error" aria-live="polite">{move || error.get().filter(|_| selection.with(Vec::is_empty))}</p>
