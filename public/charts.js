@@ -3,6 +3,8 @@
 import uPlot from "./vendor/uplot/uPlot.esm.js";
 
 const HEIGHT = 150;
+const EXPANDED_HEIGHT = 400;
+const LABEL_HEIGHT = 16;
 /** The number of --series-N colors in style/_charts.scss. */
 const COLORS = 7;
 const DARK = matchMedia("(prefers-color-scheme: dark)");
@@ -64,14 +66,48 @@ function linesOf(chart, history, color) {
   return lines;
 }
 
+/** Operations come first, because the labels of later marks can be left out. */
+const allMarks = ({ marks, changes }) => [
+  ...marks.filter(({ operation }) => operation),
+  ...changes.map((mark) => ({ ...mark, isChange: true })),
+  ...marks.filter(({ operation }) => !operation),
+];
+
+function visibleMarks(plot, marks) {
+  const placed = marks.map((mark) => ({ ...mark, x: Math.round(plot.valToPos(mark.at / 1000, "x", true)) }));
+  return placed.filter(({ x }) => x >= plot.bbox.left && x <= plot.bbox.left + plot.bbox.width);
+}
+
+/** Puts each label beside its line, in the first row with room. Only the upper third of the plot has labels. */
+function drawLabels(plot, marks, color) {
+  const { ctx, bbox } = plot;
+  const [height, gap] = [LABEL_HEIGHT * uPlot.pxRatio, 3 * uPlot.pxRatio];
+  const rows = Array.from({ length: Math.floor(bbox.height / 3 / height) }, () => []);
+  ctx.save();
+  Object.assign(ctx, { font: `${11 * uPlot.pxRatio}px ${color("font")}`, textAlign: "left", textBaseline: "middle" });
+  for (const { x, text } of visibleMarks(plot, marks)) {
+    const fitting = Math.floor((text.length * (bbox.width / 2 - 2 * gap)) / ctx.measureText(text).width);
+    const label = fitting < text.length ? `${text.slice(0, fitting - 1)}…` : text;
+    const width = ctx.measureText(label).width + 2 * gap;
+    const left = x + width < bbox.left + bbox.width ? x + 1 : x - width - 1;
+    const row = rows.findIndex((taken) => taken.every(([from, to]) => to < left || from > left + width));
+    if (row < 0) continue;
+
+    rows[row].push([left, left + width]);
+    ctx.fillStyle = color("sunken");
+    ctx.fillRect(left, bbox.top + row * height, width, height - 1);
+    ctx.fillStyle = color("text");
+    ctx.fillText(label, left + gap, bbox.top + (row + 0.5) * height);
+  }
+  ctx.restore();
+}
+
 function drawMarks(plot, marks, color) {
   const { ctx, bbox } = plot;
   ctx.save();
   ctx.lineWidth = uPlot.pxRatio;
-  for (const { at, operation } of marks) {
-    const x = Math.round(plot.valToPos(at / 1000, "x", true));
-    if (x < bbox.left || x > bbox.left + bbox.width) continue;
-    ctx.strokeStyle = color(operation ? "muted" : "risk");
+  for (const { x, operation, isChange } of visibleMarks(plot, marks)) {
+    ctx.strokeStyle = color(operation || isChange ? "muted" : "risk");
     ctx.setLineDash(operation ? [] : [4 * uPlot.pxRatio, 4 * uPlot.pxRatio]);
     ctx.beginPath();
     ctx.moveTo(x, bbox.top);
@@ -126,6 +162,8 @@ function onKey(plot, event) {
   }
 }
 
+const sizeOf = (box) => ({ width: box.clientWidth, height: box.closest(".chart-expanded") ? EXPANDED_HEIGHT : HEIGHT });
+
 function draw(panel, chart, history, color, local) {
   const lines = linesOf(chart, history, color);
   if (lines.every(({ values }) => last(values) === null)) {
@@ -134,7 +172,7 @@ function draw(panel, chart, history, color, local) {
   }
   const [box, note] = [element("div", "chart-plot"), element("p", "chart-note")];
   panel.append(box, note);
-  const { from, step_seconds: step, marks } = history;
+  const [{ from, step_seconds: step }, marks] = [history, allMarks(history)];
   // The extra point ends the last interval, so that the newest marks are inside the chart.
   const times = Array.from({ length: lines[0].values.length + 1 }, (_, index) => from / 1000 + index * step);
   const shown = (value) => (value == null ? "–" : chart.format(value));
@@ -144,8 +182,7 @@ function draw(panel, chart, history, color, local) {
   const lastTime = times.at(-1) + 60 < Date.now() / 1000 ? minuteWithOffset(times.at(-2), local) : "now";
   const axis = { stroke: color("muted"), font: `12px ${color("font")}`, grid: { stroke: color("line"), width: 1 }, ticks: { show: false } };
   const options = {
-    width: box.clientWidth,
-    height: HEIGHT,
+    ...sizeOf(box),
     padding: [10, 18, 0, 0],
     tzDate: (time) => (local ? new Date(time * 1000) : uPlot.tzDate(new Date(time * 1000), "Etc/UTC")),
     // Only the cursor is shared. A shared selection would zoom once per chart.
@@ -165,7 +202,8 @@ function draw(panel, chart, history, color, local) {
       })),
     ],
     hooks: {
-      drawAxes: [(plot) => drawMarks(plot, marks, color)],
+      // The data is drawn over the labels, so that they never hide a peak.
+      drawAxes: [(plot) => drawMarks(plot, marks, color), (plot) => drawLabels(plot, marks, color)],
       setSelect: [zoomToSelection],
       setCursor: [(plot) => (note.textContent = marksAtCursor(plot, marks))],
     },
@@ -182,9 +220,8 @@ function draw(panel, chart, history, color, local) {
 class MetricCharts extends HTMLElement {
   static observedAttributes = ["data-history", "data-local"];
   #plots = [];
-  #resized = new ResizeObserver(() => {
-    for (const plot of this.#plots) plot.setSize({ width: plot.root.parentElement.clientWidth, height: HEIGHT });
-  });
+  #expanded = new Set();
+  #resized = new ResizeObserver(() => this.#resize());
 
   connectedCallback() {
     this.#resized.observe(this);
@@ -206,6 +243,27 @@ class MetricCharts extends HTMLElement {
     for (const plot of this.#plots.splice(0)) plot.destroy();
   }
 
+  #resize() {
+    for (const plot of this.#plots) plot.setSize(sizeOf(plot.root.parentElement));
+  }
+
+  #panel(title) {
+    const panel = Object.assign(element("section", "panel"), { ariaLabel: title });
+    const [head, button] = [element("div", "panel-head"), element("button", "button button-bare")];
+    const update = () => (button.textContent = panel.classList.toggle("chart-expanded", this.#expanded.has(title)) ? "Collapse" : "Expand");
+    button.addEventListener("click", () => {
+      if (!this.#expanded.delete(title)) this.#expanded.add(title);
+      update();
+      this.#resize();
+      panel.scrollIntoView({ block: "nearest" });
+    });
+
+    update();
+    head.append(element("h2", "", title), button);
+    panel.append(head);
+    return panel;
+  }
+
   #render = () => {
     const hidden = this.#plots.map(({ series }) => series.filter(({ show }) => !show).map(({ label }) => label));
     const focused = [...this.children].findIndex((panel) => panel.contains(document.activeElement));
@@ -215,11 +273,7 @@ class MetricCharts extends HTMLElement {
     this.style.minHeight = `${this.offsetHeight}px`;
     requestAnimationFrame(() => (this.style.minHeight = ""));
     this.#clear();
-    const panels = CHARTS.map(({ title }) => {
-      const panel = Object.assign(element("section", "panel"), { ariaLabel: title });
-      panel.append(element("h2", "", title));
-      return panel;
-    });
+    const panels = CHARTS.map(({ title }) => this.#panel(title));
     this.replaceChildren(...panels);
     this.#plots = CHARTS.flatMap((chart, index) => draw(panels[index], chart, history, color, this.dataset.local === "true"));
     panels[focused]?.querySelector(".chart-plot")?.focus({ preventScroll: true });

@@ -16,9 +16,14 @@ test("the charts show each member, with gaps where there is no data", async ({ p
   await page.getByRole("link", { name: "Metrics", exact: true }).click();
   await expect(chart(page, "Database size and quota").getByRole("img")).toHaveAccessibleName(/lab\d+ [\d.]+ [KM]iB.*Quota \d GiB$/);
   await expect(chart(page, "Memory").getByRole("img")).toHaveAccessibleName(/^Memory: (lab\d+ [\d.]+ MiB(, )?){3}$/);
-  await expect(chart(page, "Elections and operations").getByRole("link", { name: /^Install demo/ })).toBeVisible();
+  await expect(chart(page, "Elections, operations and changes").getByRole("link", { name: /^Install demo/ })).toBeVisible();
   await expect(page.locator("metric-charts").getByRole("region").nth(5)).toBeInViewport({ ratio: 1 });
   await shotsWideAndNarrow(page, "cluster-metrics");
+
+  await chart(page, "Memory").getByRole("button", { name: "Expand" }).click();
+  const width = async () => (await chart(page, "Memory").getByRole("img").boundingBox())!.width;
+  await expect.poll(width).toBeGreaterThan(1000);
+  await shotsWideAndNarrow(page, "cluster-metrics-expanded");
 
   await page.getByRole("link", { name: "30 days" }).click();
   await expect(page.getByRole("link", { name: "30 days" })).toHaveAttribute("aria-current", "true");

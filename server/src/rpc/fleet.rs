@@ -42,7 +42,10 @@ impl Calls for RequestContext {
         let now = self.console.now();
         let window = zoom.map_or(range.window(now), |(from, to)| MetricWindow::between(from, to, now));
         let history = self.console.history.metrics_in_window(&permit, window).await?;
-        Ok(Charts { json: serde_json::to_string(&history).unwrap_or_default(), marks: history.marks, window })
+        let json = serde_json::to_string(&history).unwrap_or_default();
+        let mut marks = [history.marks, history.changes].concat();
+        marks.sort_by_key(|mark| std::cmp::Reverse(mark.at));
+        Ok(Charts { json, marks, window })
     }
 
     async fn set_labels(&self, id: ClusterId, labels: Vec<String>) -> Result<(), Problem> {

@@ -83,20 +83,19 @@ fn content(id: ClusterId, range: MetricRange, zoom: Zoom, charts: Charts) -> Any
     let zone_name = move || if zone::is_local() { "the browser's time zone" } else { "UTC" };
     let json = move || charts.with(|charts| charts.json.clone());
     let marks = move || charts.with(|charts| charts.marks.clone());
-    let empty_message =
-        move || charts.with(|charts| charts.marks.is_empty()).then_some("No elections or operations in this range.");
+    let empty_message = move || charts.with(|charts| charts.marks.is_empty()).then_some("No events in this range.");
     view! {
         <div class="chart-bar">
             <ul class="labels" aria-label="Time range">{links}</ul>
             <ul class="labels" aria-label="Zoom">{zoom_links}</ul>
             <p class="muted">
-                "Drag to zoom. Times are in "{move || zone_name()}". Dashed vertical lines mark elections; solid ones mark operations."
+                "Drag to zoom. Times are in "{move || zone_name()}"."
             </p>
         </div>
         {zoom_note}
         <metric-charts data-history={move || json()} data-local={move || zone::is_local().to_string()}></metric-charts>
-        <section class="panel" aria-label="Elections and operations">
-            <h2>"Elections and operations"</h2>
+        <section class="panel" aria-label="Elections, operations and changes">
+            <h2>"Elections, operations and changes"</h2>
             <ol class="timeline" tabindex="0" aria-label="Events, newest first">
                 {keyed(marks, |mark| format!("{} {}", mark.at.0, mark.text), annotation_item)}
             </ol>

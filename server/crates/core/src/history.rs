@@ -44,11 +44,12 @@ impl History {
             tracing::warn!(%cluster, error = chain(&error), "cannot save metric history");
         }
         let samples = self.database().await?.samples(&cluster, window).await?;
+        let changes = self.store.change_marks(&cluster, window).await?;
         let mut marks = self.store.metric_marks(&cluster, window).await?;
         if !permit.actor().rights.allows(Action::ViewOperations, &Scope::Cluster(cluster)) {
             marks.retain(|mark| mark.operation.is_none());
         }
-        Ok(MetricHistory::new(window, &samples, marks))
+        Ok(MetricHistory { changes, ..MetricHistory::new(window, &samples, marks) })
     }
 
     pub(crate) fn start_history_jobs(&self, jobs: &Jobs) {

@@ -155,15 +155,15 @@ pub struct MetricSeries {
     pub values: Vec<Option<f64>>,
 }
 
-/// A leader election or an operation.
+/// A leader election, an operation, or a change that somebody made on a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MetricMark {
-    /// When the election was detected or the operation started.
+    /// When the event was detected or the operation started.
     pub at: Timestamp,
-    /// Human-readable description of the election or operation.
+    /// Human-readable description.
     pub text: String,
-    /// The operation; null for an election.
+    /// The operation; null for an election or a change.
     pub operation: Option<OperationId>,
 }
 
@@ -179,6 +179,9 @@ pub struct MetricHistory {
     pub series: Vec<MetricSeries>,
     /// The latest 200 elections and operations in the range, newest first.
     pub marks: Vec<MetricMark>,
+    /// The latest 200 changes to the members that no operation made, newest first.
+    #[serde(default)]
+    pub changes: Vec<MetricMark>,
 }
 
 impl MetricHistory {
@@ -195,7 +198,7 @@ impl MetricHistory {
                 series.values[index] = value;
             }
         }
-        Self { from, step_seconds, series: members.into_values().flatten().collect(), marks }
+        Self { from, step_seconds, series: members.into_values().flatten().collect(), marks, changes: Vec::new() }
     }
 }
 

@@ -150,6 +150,20 @@ impl Store {
              UNION ALL SELECT started_at, title, id FROM operations WHERE cluster = ?1 AND started_at >= ?2 AND started_at < ?3
              ORDER BY 1 DESC LIMIT 200",
         );
+        self.read_marks(query, cluster, window).await
+    }
+
+    /// The latest 200 changes by others in the window, newest first.
+    pub async fn change_marks(&self, cluster: &ClusterId, window: MetricWindow) -> Result<Vec<MetricMark>> {
+        let query = sqlx::query(
+            "SELECT at, text, operation FROM cluster_events
+             WHERE cluster = ?1 AND at >= ?2 AND at < ?3 AND kind = 'member_changed' AND operation IS NULL
+             ORDER BY at DESC LIMIT 200",
+        );
+        self.read_marks(query, cluster, window).await
+    }
+
+    async fn read_marks(&self, query: Query, cluster: &ClusterId, window: MetricWindow) -> Result<Vec<MetricMark>> {
         let query = query.bind(cluster.as_str()).bind(window.from.0).bind(window.until().0);
         let rows = self.reader().all(query, READ_ACTION).await?;
         let mark = |row: &SqliteRow| {
