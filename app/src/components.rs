@@ -5,6 +5,7 @@
 
 pub(crate) mod auth;
 pub(crate) mod clusters;
+mod denied;
 pub(crate) mod display;
 pub(crate) mod forms;
 pub(crate) mod hosts;
@@ -16,6 +17,7 @@ pub(crate) mod manual;
 pub(crate) mod operations;
 mod task;
 
+pub(crate) use denied::denied;
 pub(crate) use keyed::keyed;
 pub(crate) use load::load;
 pub(crate) use task::RequestTask;

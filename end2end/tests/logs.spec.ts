@@ -72,4 +72,8 @@ test("a viewer is not offered the logs and gets no file of them", async ({ page,
   await expect(page.getByRole("link", { name: "Logs", exact: true })).toHaveCount(0);
   const answer = await page.request.get(`/transfers/clusters/${cluster.id}/journals`);
   expect(answer.status()).toBe(403);
+
+  await open(page, `/clusters/${cluster.id}/logs`);
+  await expect(page.getByText(/^Requires the operator role. Ask e2e-/)).toBeVisible();
+  await shotsWideAndNarrow(page, "logs-denied");
 });

@@ -1,6 +1,8 @@
 // Journeys: what viewers, operators and admins see and may do; and how a user comes to be.
 import { expect, refusal, test, ROLES, type Role } from "./fixtures";
-import { fillLogin, hydrated, logIn, open, reauthenticateIfAsked, shots } from "./steps";
+import { until } from "../lib/console.mjs";
+import { onHost } from "../lib/lab.mjs";
+import { fillLogin, hydrated, logIn, open, reauthenticateIfAsked, shots, shotsWideAndNarrow, takeSnapshot } from "./steps";
 
 /** Which of the buttons and links that change something each role is offered. */
 const OFFERED: Record<string, Role[]> = {
@@ -44,6 +46,34 @@ for (const role of ROLES) {
     expect([...offered].sort()).toEqual(Object.keys(OFFERED).filter((name) => OFFERED[name].includes(role)).sort());
   });
 }
+
+test("an operator sees the next step, the role that it needs and whom to ask @soak", async ({ page, console: server, cluster }) => {
+  const expectDenied = async (label: string | RegExp) => {
+    const denied = page.locator(".denied", { hasText: label });
+    await expect(denied.getByRole("button", { name: label })).toBeDisabled({ timeout: 90_000 });
+    await expect(denied).toContainText("Requires the admin role. Ask e2e-admin.");
+  };
+  const snapshot = await takeSnapshot(server.api, cluster.id);
+  await logIn(page, server.logins.operator);
+  await open(page, `/clusters/${cluster.id}`);
+
+  const failed = cluster.hosts[2].number;
+  onHost(failed, "systemctl stop etcd && chown -R root: /var/lib/etcd/member");
+  await expectDenied("Repair…");
+  await shotsWideAndNarrow(page, "denied-repair");
+  onHost(failed, "chown -R etcd: /var/lib/etcd/member && systemctl start etcd");
+  await server.api.healthy(cluster.name);
+
+  const operation = await server.api.begin("restore_in_place", { cluster: cluster.id, snapshot: snapshot.id });
+  const reaches = (state: string) => until(state, 180, async () => (await server.api.get(`/operations/${operation}`)).summary.state === state);
+  await reaches("waiting");
+  await expectDenied("Open to clients");
+  await page.locator(".banner").getByRole("link", { name: "View operation" }).click();
+  await expectDenied("Roll back");
+  await shotsWideAndNarrow(page, "denied-operation");
+  await server.api.post(`/operations/${operation}/proceed`);
+  await reaches("done");
+});
 
 test("what a page hides the server refuses: a viewer's own requests answer 403", async ({ page, console: server, cluster }) => {
   await logIn(page, server.logins.viewer);

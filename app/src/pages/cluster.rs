@@ -39,11 +39,13 @@ pub(crate) use security::{Connect, Security};
 use crate::clock::Clock;
 use crate::components::clusters::timeline::TimelineEntry;
 use crate::components::clusters::{backup_status, fleet_rows};
-use crate::components::display::{Cell, DataTable, Tone, fact_list, panel_head, problem_page, text_note};
+use crate::components::display::{
+    Cell, DataTable, Tone, empty_state_with_action, fact_list, panel_head, problem_page, text_note,
+};
 use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
-use crate::components::{RequestTask, load};
+use crate::components::{RequestTask, denied, load};
 use crate::data::{BoxedView, memo, refresh_signal};
 use crate::live::{ClusterSignal, LiveStore};
 use crate::navigate::Navigator;
@@ -91,6 +93,15 @@ pub(crate) fn Operations() -> AnyView {
 /// Renders a cluster tab: the header, followed by `content`.
 fn load_cluster_tab(content: fn(ClusterSignal) -> AnyView) -> AnyView {
     load(load_by_path_id("cluster", rpc::clusters::cluster), move |page| cluster_tab(page, |_, view| content(view)))
+}
+
+/// The content of a tab that only users with `action` have. Others can still follow a link to it.
+fn requiring(action: Action, view: ClusterSignal, content: fn(ClusterSignal) -> AnyView) -> AnyView {
+    let id = view.with_untracked(|view| view.id.clone());
+    if Session::get().can_in(Some(&id), action) {
+        return content(view);
+    }
+    empty_state_with_action("Permission denied", "Your role cannot view this page.", denied(&[], action, Some(&id)))
 }
 
 /// Renders the header of a loaded cluster, followed by `content`.

@@ -2,7 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::auth::users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary};
-use quorate_domain::{Role, RoleAssignment, SessionId, UserId};
+use quorate_domain::{ClusterId, Role, RoleAssignment, SessionId, UserId};
 use serde::{Deserialize, Serialize};
 
 /// All data for the users page.
@@ -15,6 +15,9 @@ pub struct UsersPage {
 }
 
 calls! {
+    /// The names of a few users who have at least `role` in `cluster`, or else in the console.
+    viewer fn users_to_ask(cluster: Option<ClusterId>, role: Role) -> Vec<String>;
+
     admin fn users() -> UsersPage;
 
     admin fn set_login_policy(policy: LoginPolicy) -> ();

@@ -5,10 +5,16 @@ use async_trait::async_trait;
 use quorate_app::rpc::users::{Calls, UsersPage};
 use quorate_core::act;
 use quorate_domain::auth::users::{LoginPolicy, OneTimeCode, SessionSummary};
-use quorate_domain::{Problem, Role, RoleAssignment, SessionId, UserId};
+use quorate_domain::{ClusterId, Problem, Role, RoleAssignment, Scope, SessionId, UserId};
 
 #[async_trait]
 impl Calls for RequestContext {
+    async fn users_to_ask(&self, cluster: Option<ClusterId>, role: Role) -> Result<Vec<String>, Problem> {
+        let scope = cluster.map_or(Scope::Global, Scope::Cluster);
+        let permit = self.authorize_in::<act::ViewClusters>(scope.clone()).await?;
+        Ok(self.console.auth.users_to_ask(&permit, &scope, role).await?)
+    }
+
     async fn users(&self) -> Result<UsersPage, Problem> {
         let permit = self.authorize::<act::ViewUsers>().await?;
         let (users, policy) = (self.console.auth.users(&permit).await?, self.console.auth.login_policy(&permit).await?);

@@ -2,9 +2,10 @@
 
 use super::findings::banner_row;
 use crate::clock::Clock;
-use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, Tone};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
+use crate::components::operations::steps::required_permission;
+use crate::components::{RequestTask, denied};
 use crate::data::{BoxedView, memo};
 use crate::live::LiveStore;
 use crate::{format, routes, rpc};
@@ -131,6 +132,9 @@ pub(crate) fn continue_button(pending: &PendingOperation, variant: ButtonVariant
     };
     let (task, open, is_waiting) = (RequestTask::new(), RwSignal::new(false), state == OperationState::Waiting);
     let action = if is_waiting { OperationAction::Proceed } else { OperationAction::Retry };
+    if !pending.may_continue {
+        return denied(&[&label], required_permission(action), pending.summary.cluster.as_ref());
+    }
     let apply = task.callback(move || async move {
         let _ = open.try_set(false);
         rpc::operations::apply_action(id, action).await.map(drop)

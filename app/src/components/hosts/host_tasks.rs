@@ -3,6 +3,7 @@
 //! The tasks appear as notes on the host page and the cluster page. Each note says what the console will do
 //! automatically and why the cleanup has not run yet.
 
+use crate::components::denied;
 use crate::components::display::time::ago;
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
@@ -62,8 +63,10 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
 fn task_note(task: &HostTask, can_retry: bool, discard: Option<Callback<HostTask>>) -> AnyView {
     let attempt =
         task.attempt.as_ref().map(|id| link_button(ButtonVariant::Bare, routes::operation(id), "View operation"));
-    let retry =
-        can_retry.then(|| link_button(ButtonVariant::Plain, routes::finish_removal(&task.host, &task.id), "Retry now"));
+    let retry = match can_retry {
+        true => link_button(ButtonVariant::Plain, routes::finish_removal(&task.host, &task.id), "Retry now"),
+        false => denied(&["Retry now"], Action::RunDangerous, None),
+    };
     let discard = discard.map(|confirm_discard| {
         let task = task.clone();
         let on_discard = Callback::new(move |()| {

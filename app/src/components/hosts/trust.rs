@@ -2,10 +2,10 @@
 //!
 //! The request contains the fingerprints that the user saw, so the server refuses a key that changed in the meantime.
 
-use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::components::layout::Toasts;
+use crate::components::{RequestTask, denied};
 use crate::data::BoxedView;
 use crate::rpc;
 use crate::session::Session;
@@ -92,6 +92,14 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
     let label = format!("{} {}", if key_changed { "Trust the new key of" } else { "Trust" }, host.name);
     let (note_class, icon) = if suspicious { ("note tone-bad", Icon::Bad) } else { ("note tone-risk", Icon::Risk) };
     let variant = if suspicious { ButtonVariant::Danger } else { ButtonVariant::Primary };
+    let buttons = match Session::get().can(Action::ManageHosts) {
+        true => view! {
+            <Button label=label variant=variant busy=task.busy on_press=trust/>
+            <Button label="Fetch host keys again" variant=ButtonVariant::Bare busy=task.busy on_press=fetch/>
+        }
+        .into_any(),
+        false => denied(&[&label], Action::ManageHosts, None),
+    };
     view! {
         <section class=note_class>
             {icon.view()}
@@ -110,12 +118,7 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
                 <ul class="fingerprints">{offered.iter().map(|k| fingerprint_row("offered", k)).collect_view()}</ul>
                 {key_changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint_row("trusted", k)).collect_view()}</ul> })}
                 <p class="muted">"On the host: "<code>"ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"</code></p>
-                {Session::get().can(Action::ManageHosts).then(|| view! {
-                    <div class="form-actions">
-                        <Button label=label variant=variant busy=task.busy on_press=trust/>
-                        <Button label="Fetch host keys again" variant=ButtonVariant::Bare busy=task.busy on_press=fetch/>
-                    </div>
-                })}
+                <div class="form-actions">{buttons}</div>
                 <ProblemBox problem=task.problem/>
             </div>
         </section>

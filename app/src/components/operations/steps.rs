@@ -80,12 +80,22 @@ impl LiveOperation {
     }
 
     fn allowed_actions(&self) -> Vec<OperationAction> {
+        let mut actions = self.all_actions();
+        actions.retain(|action| access::allows(self.role, required_permission(*action)));
+        actions
+    }
+
+    /// The actions that a paused or waiting operation offers only to other users.
+    pub(crate) fn denied_actions(&self) -> Vec<OperationAction> {
+        let mut actions = self.all_actions();
+        actions.retain(|action| *action != OperationAction::Cancel && !self.detail.choices.contains(action));
+        actions
+    }
+
+    fn all_actions(&self) -> Vec<OperationAction> {
         let progress = Progress { state: self.detail.summary.state, steps: self.detail.steps.clone() };
         let skippable: Vec<bool> = self.detail.plan.steps.iter().map(|step| step.skippable).collect();
         available_actions(&progress, &skippable, self.detail.plan.point_of_no_return)
-            .into_iter()
-            .filter(|action| access::allows(self.role, required_permission(*action)))
-            .collect()
     }
 
     /// Returns the confirmation that the next step waits for, if any.

@@ -2,6 +2,7 @@
 
 use super::{cluster_cell, empty_text, filtered, severity_label};
 use crate::components::clusters::findings::{details_link, finding_text, fix_link};
+use crate::components::denied;
 use crate::components::display::{Tone, badge, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::keyed;
@@ -69,13 +70,16 @@ fn row((alert, current): &Entry, session: Session, to_silence: RwSignal<Option<A
     .boxed()
 }
 
-/// Links to the fix if the user may run it, and otherwise to the details.
+/// Links to the fix, or else to the details.
 fn next_step(status: &FindingStatus, session: Session) -> Option<AnyView> {
-    let kind = status.finding.fix.as_deref().and_then(OperationKind::parse);
-    let may_fix = kind.is_some_and(|kind| session.can_in(status.cluster.as_ref(), kind.permission()));
-    match fix_link(status).filter(|_| may_fix) {
-        Some((href, label)) => Some(view! { <a class="button" href=href>{label}</a> }.boxed()),
-        None => details_link(status).map(|(href, label)| link_button(ButtonVariant::Plain, href, label)),
+    let (kind, cluster) = (status.finding.fix.as_deref().and_then(OperationKind::parse), status.cluster.as_ref());
+    let details = || details_link(status).map(|(href, label)| link_button(ButtonVariant::Plain, href, label));
+    match fix_link(status).zip(kind.map(OperationKind::permission)) {
+        Some(((href, label), action)) if session.can_in(cluster, action) => {
+            Some(view! { <a class="button" href=href>{label}</a> }.boxed())
+        }
+        Some(((_, label), action)) => Some((denied(&[&label], action, cluster), details()).into_any()),
+        None => details(),
     }
 }
 

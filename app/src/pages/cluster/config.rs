@@ -8,7 +8,9 @@ mod settings;
 
 use super::capabilities::Capabilities;
 use super::load_cluster_tab;
+use super::requiring;
 use crate::components::RequestTask;
+use crate::components::denied;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
@@ -24,7 +26,7 @@ use quorate_domain::operations::OperationKind;
 
 #[component]
 pub(crate) fn Config() -> AnyView {
-    load_cluster_tab(configurations)
+    load_cluster_tab(|view| requiring(Action::CheckHosts, view, configurations))
 }
 
 fn configurations(view: ClusterSignal) -> AnyView {
@@ -49,6 +51,10 @@ fn configurations(view: ClusterSignal) -> AnyView {
         }
         None => link_button(ButtonVariant::Plain, settings.clone(), "Change settings…"),
     };
+    let repair_button = move || match can_edit {
+        true => link_button(ButtonVariant::Primary, repair.clone(), "Repair…"),
+        false => denied(&["Repair…"], Action::RunDangerous, Some(&id)),
+    };
     let has_repairable_drift =
         move || configs.with(|f| f.as_ref().is_some_and(|members| members.iter().any(is_repairable)));
     view! {
@@ -58,7 +64,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
                 <div class="page-actions">
                     <Button label="Refresh" busy=task.busy on_press=refresh/>
                     {move || can_edit.then(&settings_button)}
-                    {move || (can_edit && has_repairable_drift()).then(|| link_button(ButtonVariant::Primary, repair.clone(), "Repair…"))}
+                    {move || has_repairable_drift().then(&repair_button)}
                 </div>
             </div>
             <p class="muted">"Shared settings are compared with the majority of members. Names, addresses and peers are \

@@ -10,7 +10,7 @@ use crate::components::display::panel_head;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::layout::Toasts;
 use crate::components::manual::manual_link;
-use crate::components::{RequestTask, keyed};
+use crate::components::{RequestTask, denied, keyed};
 use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{routes, rpc};
@@ -111,6 +111,11 @@ impl Findings {
         self.session.can_in(Some(&self.id.get_value()), action)
     }
 
+    /// Renders `button` if the user has `action`, and otherwise a disabled button with `label`.
+    fn if_allowed(self, action: Action, label: &str, button: impl FnOnce() -> AnyView) -> AnyView {
+        if self.may(action) { button() } else { denied(&[label], action, Some(&self.id.get_value())) }
+    }
+
     /// Renders a finding. Its first button gets `variant`.
     pub(super) fn row(self, status: &FindingStatus, variant: ButtonVariant) -> AnyView {
         let (finding, (tone, state)) = (&status.finding, status_label(status));
@@ -142,16 +147,18 @@ impl Findings {
     fn fix(self, status: &FindingStatus, variant: ButtonVariant) -> Option<AnyView> {
         let finding = &status.finding;
         if finding.code == FindingCode::NoBackup {
-            return self.may(Action::ManageSnapshots).then(|| self.schedule_button(variant));
+            return Some(
+                self.if_allowed(Action::ManageSnapshots, "Schedule daily snapshots", || self.schedule_button(variant)),
+            );
         }
         if finding.code == FindingCode::ConsoleBehind {
-            return self.may(Action::ManageSnapshots).then(|| self.accept_button(variant));
+            return Some(self.if_allowed(Action::ManageSnapshots, "Accept changes", || self.accept_button(variant)));
         }
         if finding.code == FindingCode::VolumeLost {
             let href = manual::path(finding.code.manual_section());
             return Some(view! { <a class=variant.class() href=href target="_blank">"Mount the disk…"</a> }.boxed());
         }
-        let kind = OperationKind::parse(finding.fix.as_deref()?).filter(|kind| self.may(kind.permission()))?;
+        let kind = OperationKind::parse(finding.fix.as_deref()?)?;
         if let Some(reason) = self.capabilities.refusal(kind) {
             let text = format!("Not available: {}. {reason}", kind.label());
             return (finding.severity > Severity::Advice).then(|| view! { <p class="muted">{text}</p> }.boxed());
@@ -167,7 +174,9 @@ impl Findings {
         // The silent members may still serve clients, so such a recovery is offered but not recommended.
         let is_unproven = kind == OperationKind::RescueCluster && finding.fix_params.is_none();
         let variant = if is_unproven { ButtonVariant::Plain } else { variant };
-        Some(view! { <a class=variant.class() href=href>{label}</a> }.boxed())
+        Some(self.if_allowed(kind.permission(), &label.clone(), || {
+            view! { <a class=variant.class() href=href>{label}</a> }.boxed()
+        }))
     }
 
     pub(super) fn inspect_hosts(self) -> Callback<()> {
@@ -183,17 +192,18 @@ impl Findings {
     fn inspect_button(self, code: FindingCode, variant: ButtonVariant) -> Option<AnyView> {
         let is_diagnosed = matches!(code, FindingCode::MemberDown | FindingCode::VolumeLost)
             || matches!(code.policy().input, Input::Availability | Input::Diagnosis);
-        (is_diagnosed && self.may(Action::CheckHosts)).then(|| {
-            view! { <Button label="Inspect hosts" variant=variant busy=self.task.busy on_press=self.inspect_hosts()/> }.into_any()
-        })
+        let button = || {
+            view! { <Button label="Inspect hosts" variant=variant busy=self.task.busy on_press=self.inspect_hosts()/> }
+                .into_any()
+        };
+        is_diagnosed.then(|| self.if_allowed(Action::CheckHosts, "Inspect hosts", button))
     }
 
     fn move_data_link(self, code: FindingCode) -> Option<AnyView> {
         let is_about_disk = matches!(code, FindingCode::LowDisk | FindingCode::SlowFsync | FindingCode::SlowCommit);
         let href = self.id.with_value(|id| crate::kinds::path(id, OperationKind::MoveData, None));
-        let can_run = self.may(OperationKind::MoveData.permission());
-        (is_about_disk && can_run)
-            .then(|| view! { <a class=ButtonVariant::Plain.class() href=href>"Move the data…"</a> }.boxed())
+        let link = || link_button(ButtonVariant::Plain, href, "Move the data…");
+        is_about_disk.then(|| self.if_allowed(OperationKind::MoveData.permission(), "Move the data…", link))
     }
 
     fn schedule_button(self, variant: ButtonVariant) -> AnyView {
@@ -219,7 +229,8 @@ impl Findings {
 
     fn accept_loss_button(self, finding: &Finding) -> Option<AnyView> {
         let (code, subject, open) = (finding.code, StoredValue::new(finding.subject.clone()), RwSignal::new(false));
-        if !code.policy().is_loss || !self.may(Action::ManageSnapshots) {
+        // Beside a fix, one note about the role is enough.
+        if !code.policy().is_loss || (finding.fix.is_some() && !self.may(Action::ManageSnapshots)) {
             return None;
         }
 
@@ -242,7 +253,7 @@ impl Findings {
                 <p>{effect}</p>
             </ConfirmDialog>
         };
-        Some(button.boxed())
+        Some(self.if_allowed(Action::ManageSnapshots, "This is intended", || button.boxed()))
     }
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {

@@ -3,7 +3,7 @@
 //! Lines arrive on the browser tab's event stream and are sorted newest first. They are untrusted text from the hosts
 //! and are rendered as plain text only. No journal is read during server-side rendering.
 
-use super::load_cluster_tab;
+use super::{load_cluster_tab, requiring};
 use crate::components::display::{Tone, badge, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, select_options};
 use crate::components::keyed;
@@ -15,7 +15,7 @@ use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::{HostId, Timestamp};
+use quorate_domain::{Action, HostId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -160,7 +160,7 @@ fn without_numbers(fields: &str) -> String {
 
 #[component]
 pub(crate) fn Logs() -> AnyView {
-    load_cluster_tab(logs_panel)
+    load_cluster_tab(|view| requiring(Action::CheckHosts, view, logs_panel))
 }
 
 fn logs_panel(view: ClusterSignal) -> AnyView {

@@ -85,9 +85,11 @@ pub(super) fn dialog(view: ClusterSignal, selected: RwSignal<Option<String>>, ma
     let actions = memo(move || {
         let Some(member) = member.get() else { return Vec::new() };
         let (id, mut actions) = view.with(|view| (view.id.clone(), actions_for_member(view, &member)));
-        actions.retain(|action| session.can_in(Some(&id), action.kind.permission()));
         for action in &mut actions {
-            if let Some(reason) = capabilities.refusal(action.kind) {
+            let permission = action.kind.permission();
+            let denial = (!session.can_in(Some(&id), permission))
+                .then(|| format!("Requires the {} role.", permission.min_role()));
+            if let Some(reason) = denial.or_else(|| capabilities.refusal(action.kind)) {
                 (action.description, action.possible) = (reason, false);
             }
         }

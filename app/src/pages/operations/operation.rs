@@ -12,8 +12,8 @@ use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
-use crate::components::operations::steps::{LiveOperation, OperationSignals, step_list};
-use crate::components::{RequestTask, load};
+use crate::components::operations::steps::{LiveOperation, OperationSignals, required_permission, step_list};
+use crate::components::{RequestTask, denied, load};
 use crate::data::{BoxedView, PageData, memo};
 use crate::live::{LiveStore, Subscription};
 use crate::pages::{browser_tab_title, load_by_path_id};
@@ -378,6 +378,19 @@ fn OperationActions(
                 .boxed()
         })
     };
+    let unavailable = memo(move || run.with(|r| arrange_actions(&r.denied_actions(), is_lock).0));
+    let denied_buttons = move || {
+        let cluster = run.with_untracked(|r| r.detail.summary.cluster.clone());
+        let group = |actions: &[OperationAction]| {
+            let labels: Vec<String> = actions.iter().map(|action| untrack(|| label(*action))).collect();
+            denied(
+                &Vec::from_iter(labels.iter().map(String::as_str)),
+                required_permission(actions[0]),
+                cluster.as_ref(),
+            )
+        };
+        unavailable.get().chunk_by(|a, b| required_permission(*a) == required_permission(*b)).map(group).collect_view()
+    };
     let title = Signal::derive(move || match confirming.get() {
         Some(OperationAction::Proceed) => format!("{}?", label(OperationAction::Proceed)),
         other => other.map_or("", |action| action_texts(action, is_lock).1).to_owned(),
@@ -395,6 +408,7 @@ fn OperationActions(
     view! {
         <div class="form-actions run-choices" role="group" aria-label="Operation actions">
             {move || choices.get().0.into_iter().map(button).collect_view()}
+            {move || denied_buttons()}
         </div>
         {move || other_actions()}
         <ProblemBox problem=task.problem/>

@@ -2,6 +2,7 @@
 
 use super::{has_alarm, start_operation_button};
 use crate::components::RequestTask;
+use crate::components::denied;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, panel_head};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::data::{BoxedView, memo};
@@ -59,8 +60,11 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
 /// One link for each version of the data, if the console cannot tell which version is right.
 fn source_choice(id: &ClusterId, report: &ConsistencyReport) -> Option<AnyView> {
     let kind = OperationKind::RepairCorruption;
-    if !report.has_difference() || report.trusts_majority() || !Session::get().can_in(Some(id), kind.permission()) {
+    if !report.has_difference() || report.trusts_majority() {
         return None;
+    }
+    if !Session::get().can_in(Some(id), kind.permission()) {
+        return Some(denied(&["Choose the source…"], kind.permission(), Some(id)));
     }
 
     let link = |version: &Vec<&MemberHash>| {

@@ -22,7 +22,7 @@ use crate::permit::{Permit, act};
 use crate::random;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::auth::users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name};
-use quorate_domain::{ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleAssignment, UserId};
+use quorate_domain::{ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleAssignment, Scope, UserId};
 use quorate_store::{Tx, UserRow};
 use secrecy::SecretString;
 use throttle::Attempt;
@@ -60,6 +60,23 @@ impl Auth {
             }
         };
         Ok(self.store.users().await?.into_iter().map(summary).collect())
+    }
+
+    /// The active users with at least `role` in `scope` who logged in last. Other users see their names in operations too.
+    pub async fn users_to_ask(
+        &self,
+        _permit: &Permit<act::ViewClusters>,
+        scope: &Scope,
+        role: Role,
+    ) -> Result<Vec<String>, CoreError> {
+        let (mut users, mut clusters) = (self.store.users().await?, self.store.all_cluster_roles().await?);
+        users.retain(|user| {
+            let rights =
+                Rights { clusters: clusters.remove(&user.id).unwrap_or_default(), ..Rights::from_role(user.role) };
+            user.kind.can_log_in() && user.state == UserState::Active && rights.role_for(scope) >= Some(role)
+        });
+        users.sort_by_key(|user| std::cmp::Reverse(user.last_login));
+        Ok(users.into_iter().take(3).map(|user| user.name).collect())
     }
 
     /// Creates a user and returns the code with which the user sets a password. Inviting an admin requires

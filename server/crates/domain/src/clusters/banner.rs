@@ -10,21 +10,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PendingOperation {
     pub summary: OperationSummary,
-    /// The label of the button that continues the operation; `None` if it runs, or if the user may not continue it.
+    /// The label of the button that continues the operation; `None` if it runs.
     pub button: Option<String>,
+    pub may_continue: bool,
 }
 
 impl PendingOperation {
     /// Returns `None` if the operation has ended.
     pub fn new(detail: OperationDetail) -> Option<Self> {
         let OperationDetail { summary, plan, steps, choices, .. } = detail;
-        let button = if choices.contains(&OperationAction::Proceed) {
+        let button = if summary.state == OperationState::Waiting {
             let step = Progress { state: summary.state, steps }.next_step();
             step.and_then(|step| Some(plan.steps.get(step)?.confirmation.as_ref()?.label.clone()))
         } else {
-            choices.contains(&OperationAction::Retry).then(|| "Retry".to_owned())
+            (summary.state == OperationState::Stuck).then(|| "Retry".to_owned())
         };
-        summary.state.is_unfinished().then_some(Self { summary, button })
+        let may_continue = choices.contains(&OperationAction::Proceed) || choices.contains(&OperationAction::Retry);
+        summary.state.is_unfinished().then_some(Self { summary, button, may_continue })
     }
 }
 
