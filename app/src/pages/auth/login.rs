@@ -20,7 +20,8 @@ use leptos::server::ServerActionError;
 use leptos::server_fn::error::ServerFnUrlError;
 use leptos_meta::Title;
 use leptos_router::hooks::use_query_map;
-use quorate_domain::Problem;
+use quorate_domain::auth::users::check_user_name;
+use quorate_domain::{Problem, Role};
 
 const LOGIN_ACTION: &str = "/rpc/login";
 const SETUP_ACTION: &str = "/rpc/setup";
@@ -134,11 +135,20 @@ pub(crate) fn Invite() -> AnyView {
         });
     };
     form_card("Choose your password", INVITE_ACTION, submit, view! {
+        {invited_account().map(|text| view! { <p>{text}</p> }.boxed())}
         <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="From the admin who invited you."/>
         <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
         <ProblemBox problem=task.general_error()/>
         <Button label="Set the password and log in" variant=ButtonVariant::Primary submit=true busy=task.busy/>
     }.boxed())
+}
+
+/// Names the account from the link's query. Only the code decides which account gets the password.
+fn invited_account() -> Option<String> {
+    let query = use_query_map().get_untracked();
+    let name = query.get_str("name").filter(|name| check_user_name(name).is_ok())?;
+    let role: Role = query.get_str("role")?.parse().ok()?;
+    Some(format!("You will log in as {name}, with the {role} role."))
 }
 
 /// Shows the three setup steps and marks the `current` one.

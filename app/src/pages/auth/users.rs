@@ -7,7 +7,7 @@ mod key_rules;
 mod policy;
 mod service_accounts;
 
-use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone, narrow_panel};
+use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, form, submit_button};
 use crate::components::layout::Dialog;
 use crate::components::{RequestTask, load};
@@ -75,6 +75,8 @@ pub(crate) fn role_options(max_role: Role) -> Vec<(String, String)> {
 #[derive(Clone, PartialEq)]
 struct InviteLink {
     link: String,
+    name: String,
+    role: Role,
     expires_at: Timestamp,
 }
 
@@ -85,6 +87,7 @@ pub(crate) fn Users() -> AnyView {
     let invite_link = RwSignal::new(None::<InviteLink>);
     view! {
         {settings::header()}
+        {titled_panel("Invite a user", view! { <InviteForm reload=reload invite_link=invite_link/> })}
         {load(data, move |page: rpc::users::UsersPage| view! {
             {user_tables(page.users, reload, invite_link)}
             <section class="panel" aria-label="Active sessions">
@@ -93,16 +96,15 @@ pub(crate) fn Users() -> AnyView {
             </section>
             {policy::panel(page.policy)}
         }.into_any())}
-        {narrow_panel("Invite a user", view! { <InviteForm reload=reload invite_link=invite_link/> })}
         <InviteLinkDialog invite_link=invite_link/>
     }
     .boxed()
 }
 
-fn show_invite_link(invite_link: RwSignal<Option<InviteLink>>, code: OneTimeCode) {
+fn show_invite_link(invite_link: RwSignal<Option<InviteLink>>, code: OneTimeCode, name: String, role: Role) {
     let origin = window().location().origin().unwrap_or_default();
-    let link = format!("{origin}{}#{}", routes::INVITE, code.code);
-    invite_link.set(Some(InviteLink { link, expires_at: code.expires_at }));
+    let link = format!("{origin}{}?name={}&role={role}#{}", routes::INVITE, routes::escape(&name), code.code);
+    invite_link.set(Some(InviteLink { link, name, role, expires_at: code.expires_at }));
 }
 
 fn user_tables(users: Vec<UserSummary>, reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
@@ -139,15 +141,18 @@ fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -
     let task = RequestTask::new();
     let invite = task.callback(move || async move {
         let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
-        let code = rpc::users::invite_user(name.get_untracked(), selected_role).await?;
+        let invited = name.get_untracked();
+        let code = rpc::users::invite_user(invited.clone(), selected_role).await?;
         name.set(String::new());
         reload.try_run(());
-        show_invite_link(invite_link, code);
+        show_invite_link(invite_link, code, invited, selected_role);
         Ok(())
     });
     let fields = view! {
-        <Field label="Name" name="name" value=name error=task.field_error("name")/>
-        <Select label="Role" name="invite_role" value=role options=role_options(Role::Admin)/>
+        <div class="form-grid">
+            <Field label="Name" name="name" value=name error=task.field_error("name")/>
+            <Select label="Role" name="invite_role" value=role options=role_options(Role::Admin)/>
+        </div>
     };
     form(task, invite, fields.into_any(), submit_button("Invite", task))
 }
@@ -163,6 +168,7 @@ fn InviteLinkDialog(invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
     let body = move || {
         invite_link.get().map(|code| {
             view! {
+                <p>{format!("Send this link to {} ({}). It will not be shown again.", code.name, code.role)}</p>
                 <CopyBox text=code.link label="Link"/>
                 <p class="muted">"The link can be used once and expires at "{crate::components::display::time::absolute(code.expires_at)}"."</p>
             }
@@ -170,7 +176,6 @@ fn InviteLinkDialog(invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
     };
     view! {
         <Dialog open=open title="One-time link">
-            <p>"Send this link to the user. It will not be shown again."</p>
             {move || body()}
             <div class="form-actions">
                 <Button label="Done" variant=ButtonVariant::Primary on_press=Callback::new(move |()| {

@@ -63,6 +63,7 @@ impl UserAction {
 #[derive(Clone, Copy)]
 struct UserEditor {
     id: StoredValue<UserId>,
+    name_and_role: StoredValue<(String, Role)>,
     role: RwSignal<String>,
     disabled: bool,
     can_log_in: bool,
@@ -82,6 +83,7 @@ pub(super) fn content(
     let is_own_account = Session::get().name() == user.name;
     let editor = UserEditor {
         id: StoredValue::new(user.id.clone()),
+        name_and_role: StoredValue::new((user.name.clone(), user.role)),
         role: RwSignal::new(user.role.to_string()),
         disabled: user.state == UserState::Disabled,
         can_log_in: user.kind.can_log_in(),
@@ -141,6 +143,7 @@ impl UserEditor {
 
     async fn perform(self, action: UserAction) -> Result<(), AppError> {
         let (id, mut code) = (self.id.get_value(), None);
+        let (name, role) = self.name_and_role.get_value();
         let message = match action {
             UserAction::SaveRole => {
                 let role: Role = self.role.get_untracked().parse().unwrap_or(Role::Viewer);
@@ -172,7 +175,7 @@ impl UserEditor {
         let _ = self.open.try_set(false);
         self.reload.try_run(());
         if let Some(code) = code {
-            show_invite_link(self.invite_link, code);
+            show_invite_link(self.invite_link, code, name, role);
         }
         Ok(())
     }
