@@ -35,7 +35,7 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
   await hydrated(page);
   await expect(step).toHaveText("Console SSH key");
   await expect(page.getByText("master.key")).toBeVisible();
-  const key = await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText();
+  const key = await page.locator("code", { hasText: /^ssh-ed25519 / }).evaluate((code) => code.textContent);
   await expectNoSidewaysScroll(page);
   await shots(page, "setup-key");
 

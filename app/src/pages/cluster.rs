@@ -166,6 +166,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     };
     view! {
         {cluster_header(view.clone())}
+        {super::fleet::checklist::invitation_prompt()}
         {figures::panel(view.clone())}
         <div class="overview-members">
             <section class="panel" aria-label="Members">

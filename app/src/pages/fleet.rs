@@ -1,7 +1,7 @@
 //! The cluster list, least healthy first. The server filters, sorts and paginates the list; the event stream keeps the
 //! visible rows current.
 
-mod checklist;
+pub(super) mod checklist;
 mod filter;
 
 use crate::clock::{Clock, sleep};
@@ -9,7 +9,7 @@ use crate::components::clusters::findings::fleet_findings_panel;
 use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::{DataTable, Sort, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button, query_param_signal};
-use crate::components::load;
+use crate::components::{denied, load};
 use crate::data::{BoxedView, PageData, memo};
 use crate::live::{LiveStore, StreamState, stale_since};
 use crate::pages::page_head;
@@ -65,7 +65,8 @@ pub(crate) fn Fleet() -> AnyView {
     view! {
         {page_head("Clusters", actions().into_any())}
         {load(data, |(page, filters, findings, setup_checklist)| {
-            view! { {fleet_findings_panel(findings)} {checklist::panel(setup_checklist)} {cluster_list(page, filters)} }.boxed()
+            let checklist = checklist::panel(setup_checklist, page.views.first().map(|view| view.id.clone()));
+            view! { {fleet_findings_panel(findings)} {checklist} {cluster_list(page, filters)} }.boxed()
         })}
     }
     .boxed()
@@ -188,17 +189,10 @@ impl ClusterListing {
 }
 
 fn no_clusters_view() -> AnyView {
-    let session = Session::get();
-    let action = if session.can(Action::ManageHosts) {
-        view! {
-            <div class="form-actions">
-                {link_button(ButtonVariant::Primary, routes::INSTALL, "Install a cluster")}
-                {link_button(ButtonVariant::Plain, routes::ADD_HOSTS, "Add hosts")}
-            </div>
-        }
-        .boxed()
-    } else {
-        ().into_any()
+    // The Hosts page offers the installation as soon as a host is ready.
+    let action = match Session::get().can(Action::ManageHosts) {
+        true => link_button(ButtonVariant::Primary, routes::HOSTS, "Set up hosts"),
+        false => denied(&["Install a cluster"], Action::RunDangerous, None),
     };
     empty_state_with_action("No clusters yet", "Add your servers as hosts, then install etcd on three of them.", action)
 }

@@ -46,14 +46,14 @@ pub(crate) fn Hosts() -> AnyView {
         .can(Action::RunDangerous)
         .then(|| link_button(ButtonVariant::Plain, routes::CLEANUP, "Clean up…"));
     view! {
-        {page_head("Hosts", (clean_up, add_button()).into_any())}
+        {page_head("Hosts", (clean_up, add_button(ButtonVariant::Plain)).into_any())}
         {load(data, hosts)}
     }
     .boxed()
 }
 
-fn add_button() -> Option<AnyView> {
-    Session::get().can(Action::ManageHosts).then(|| link_button(ButtonVariant::Primary, routes::ADD_HOSTS, "Add hosts"))
+fn add_button(variant: ButtonVariant) -> Option<AnyView> {
+    Session::get().can(Action::ManageHosts).then(|| link_button(variant, routes::ADD_HOSTS, "Add hosts"))
 }
 
 fn hosts(page: HostsPage) -> AnyView {
@@ -86,14 +86,15 @@ fn hosts(page: HostsPage) -> AnyView {
             |host: &&HostSummary| host.cluster.is_none() && host.operation.is_none() && host.facts.is_some();
         all_hosts.with(|hosts| hosts.iter().filter(is_unused).count())
     });
+    let is_settled = memo(move || all_hosts.with(|hosts| !hosts.iter().any(trust::needs_verification)));
     let is_empty = memo(move || all_hosts.with(Vec::is_empty));
     view! {
         {trust_cards(all_hosts, memo(move || {
             visible.with(|visible| visible.iter().map(|evaluated| &evaluated.host).filter(|host| trust::needs_verification(host)).cloned().collect())
         }))}
-        {move || (can_install && unused.get() > 0).then(|| next_step(unused.get()))}
+        {move || (can_install && unused.get() > 0).then(|| next_step(unused.get(), is_settled.get()))}
         {move || if is_empty.get() {
-            empty_state_with_action("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button().into_any())
+            empty_state_with_action("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button(ButtonVariant::Primary).into_any())
         } else {
             view! {
                 {params.filter_bar(all_hosts, evaluated)}
@@ -136,11 +137,13 @@ fn trust_cards(all_hosts: RwSignal<Vec<HostSummary>>, pending: Memo<Vec<HostSumm
     .boxed()
 }
 
-fn next_step(unused_hosts: usize) -> AnyView {
+/// Host keys that await verification come first.
+fn next_step(unused_hosts: usize, is_primary: bool) -> AnyView {
+    let variant = if is_primary { ButtonVariant::Primary } else { ButtonVariant::Plain };
     view! {
         <div class="next-step">
             <p>{format!("{} without a cluster", format::plural(unused_hosts, "host"))}</p>
-            {link_button(ButtonVariant::Plain, routes::INSTALL, "Install a cluster")}
+            {link_button(variant, routes::INSTALL, "Install a cluster")}
             {link_button(ButtonVariant::Bare, routes::ADOPT, "Adopt a running cluster")}
         </div>
     }

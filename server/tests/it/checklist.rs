@@ -16,7 +16,7 @@ async fn checklist_is_shown_to_admins_until_it_is_dismissed() {
         assert_eq!(operator.call(name, json!({})).await, StatusCode::FORBIDDEN, "{name}");
     }
 
-    let mut expected = json!({"hosts": false, "cluster": false, "remote_backups": false, "console_backups": false, "channel": false, "master_key": false});
+    let mut expected = json!({"hosts": false, "cluster": false, "snapshot": false, "colleague": true, "remote_backups": false, "console_backups": false, "channel": false, "master_key": false});
     assert_eq!(admin.rpc_json("get_checklist", json!({})).await, expected);
     expected["master_key"] = json!(true);
     assert_eq!(admin.rpc_json("confirm_master_key_saved", json!({})).await, expected);
@@ -37,4 +37,5 @@ async fn daily_schedule_takes_its_first_snapshot_at_once() {
     assert_eq!(admin.call("schedule_daily_snapshots", json!({"cluster": id})).await, StatusCode::OK);
 
     until("the snapshot is good", async || api.get("/snapshots").await[0]["state"] == "good").await;
+    assert_eq!(admin.rpc_json("get_checklist", json!({})).await["snapshot"], true);
 }

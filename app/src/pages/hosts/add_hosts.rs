@@ -121,14 +121,17 @@ pub(crate) fn AddHosts() -> AnyView {
 pub(crate) fn console_key_box(key: ConsoleKey) -> AnyView {
     view! {
         <CopyBox text=key.one_liner label="Command"/>
-        <p class="muted">
-            "Or install the public key manually. If the SSH user has a password, the console can install the \
-             key: trust the host key, then open the host's page."
-        </p>
-        <CopyBox text=key.public_key label="Key"/>
-        <p class="muted">"Fingerprint "<code>{key.fingerprint}</code></p>
-        <p class="muted">"For hosts that refuse Ed25519 keys, such as hosts in FIPS mode:"</p>
-        <CopyBox text=key.ecdsa_public_key label="ECDSA key"/>
+        <details class="review-more">
+            <summary>"Other ways to install the key"</summary>
+            <p class="muted">
+                "If the SSH user has a password, the console can install the key: trust the host key, then open \
+                 the host's page. Or install the public key manually:"
+            </p>
+            <CopyBox text=key.public_key label="Key"/>
+            <p class="muted">"Fingerprint "<code>{key.fingerprint}</code></p>
+            <p class="muted">"For hosts that refuse Ed25519 keys, such as hosts in FIPS mode:"</p>
+            <CopyBox text=key.ecdsa_public_key label="ECDSA key"/>
+        </details>
     }
     .boxed()
 }

@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 pub struct Checklist {
     pub hosts: bool,
     pub cluster: bool,
+    /// Whether a good snapshot exists.
+    pub snapshot: bool,
+    /// Whether a second person has an account or an invitation. A console is complete without one.
+    pub colleague: bool,
     /// Whether an enabled snapshot schedule writes to S3 storage.
     pub remote_backups: bool,
     /// Whether all data that could not be recreated has a copy outside the data directory.
@@ -18,6 +22,12 @@ pub struct Checklist {
 
 impl Checklist {
     pub fn is_complete(self) -> bool {
-        self.hosts && self.cluster && self.remote_backups && self.console_backups && self.channel && self.master_key
+        self.hosts
+            && self.cluster
+            && self.snapshot
+            && self.remote_backups
+            && self.console_backups
+            && self.channel
+            && self.master_key
     }
 }

@@ -21,6 +21,7 @@ impl Store {
         let saved_key = self.setting::<String>(SAVED_KEY_SETTING).await?;
         let query = sqlx::query(
             "SELECT EXISTS (SELECT 1 FROM hosts) AS hosts, EXISTS (SELECT 1 FROM clusters) AS cluster,
+                 EXISTS (SELECT 1 FROM snapshots WHERE state = 'good') AS snapshot,
                  EXISTS (SELECT 1 FROM notification_channels) AS channel,
                  EXISTS (SELECT 1 FROM vaults WHERE identity_unsaved) AS identity_unsaved,
                  EXISTS (SELECT 1 FROM snapshot_schedules
@@ -31,6 +32,8 @@ impl Store {
         Ok(Some(Checklist {
             hosts: row.cell("hosts")?,
             cluster: row.cell("cluster")?,
+            snapshot: row.cell("snapshot")?,
+            colleague: self.users().await?.iter().filter(|user| user.kind.can_log_in()).count() > 1,
             remote_backups: row.cell("remote_backups")?,
             console_backups: false,
             channel: row.cell("channel")?,

@@ -2,7 +2,7 @@
 
 use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Button, ButtonVariant, Select};
+use crate::components::forms::{Button, Select};
 use crate::components::layout::Toasts;
 use crate::data::BoxedView;
 use crate::rpc;
@@ -37,7 +37,7 @@ pub(super) fn panel(policy: LoginPolicy) -> AnyView {
             <div class="form">
                 <Select label="Require two-factor authentication for" name="second_factor" value=value options=options hint="Affected users must set it up at their next login before they can continue."/>
                 <ProblemBox problem=task.problem/>
-                <div class="form-actions"><Button label="Save" variant=ButtonVariant::Primary busy=task.busy on_press=save/></div>
+                <div class="form-actions"><Button label="Save" busy=task.busy on_press=save/></div>
             </div>
         </section>
     }

@@ -4,7 +4,7 @@
 use super::{actions, role_text};
 use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state, narrow_panel};
-use crate::components::forms::{Field, Select, form, submit_button};
+use crate::components::forms::{Button, Field, Select, form};
 use crate::components::layout::Toasts;
 use crate::pages::auth::users::role_options;
 use crate::{format, routes, rpc};
@@ -77,5 +77,5 @@ fn add_form(reload: Callback<()>) -> AnyView {
         <Field label="Name" name="service_name" value=name error=task.field_error("name") hint="The account's purpose, such as backup-bot"/>
         <Select label="Role" name="service_role" value=role options=role_options(Role::Admin)/>
     };
-    form(task, add, fields.into_any(), submit_button("Add", task))
+    form(task, add, fields.into_any(), view! { <Button label="Add" submit=true busy=task.busy/> }.into_any())
 }
