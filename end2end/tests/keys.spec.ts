@@ -395,12 +395,12 @@ test("rules for keys open values to a viewer and close them to an operator, and 
     await logIn(page, operator);
     await open(page, deepLink(cluster, "/team/a"));
     await expect(detail(page).getByLabel("Value", { exact: true })).toHaveText("changed by a viewer");
-    for (const name of ["Edit", "Delete", "Rename or copy", "New key", "Recent changes"]) {
+    for (const name of ["Edit", "Delete", "Rename or copy", "New key"]) {
       await expect(page.getByRole("button", { name, exact: true })).toHaveCount(0);
     }
     const operators = await menu();
     expect(operators).toContain("Export…");
-    expect(operators.filter((entry) => ["Saved files…", ...operations].includes(entry))).toEqual([]);
+    expect(operators.filter((entry) => ["Saved files…", "Recent changes…", ...operations].includes(entry))).toEqual([]);
     await open(page, deepLink(cluster, "/other/b"));
     await expect(detail(page).getByText("No permission to read this value")).toBeVisible();
     expect(await denials(), "nothing was asked for that is refused").toBe(before);

@@ -63,6 +63,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
 
     // Unticked in another folder, the box says that one, and the keyboard is still at it.
     const inside = page.getByRole("checkbox", { name: /^Only in / });
+    await page.getByRole("searchbox", { name: "Search keys" }).focus();
     await page.getByLabel("Only in /race/").check();
     await row(page, "/other/").click();
     await row(page, "/other/b").click();

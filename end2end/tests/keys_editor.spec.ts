@@ -159,3 +159,17 @@ test("the tree shows other clients' changes without moving", async ({ page, clus
   await tree.press("Home");
   await expect(row("")).toContainText("102");
 });
+
+test("three controls precede the keys, which are on the first screen @phone", async ({ page, cluster }) => {
+  shell(cluster, "etcdctl put /editor/value 1");
+  await open(page, `/clusters/${cluster.id}/keys`);
+  await expect(page.getByRole("treeitem").first()).toBeInViewport({ ratio: 1 });
+  await expect(page.locator(".keys-tools").locator("button, input, select, summary").filter({ visible: true })).toHaveCount(3);
+  await shotsWideAndNarrow(page, "keys-toolbar");
+
+  await page.getByRole("searchbox", { name: "Search keys" }).focus();
+  await expect(page.getByLabel("Match mode")).toBeVisible();
+  await shotsWideAndNarrow(page, "keys-search-options");
+  await page.keyboard.press("Escape");
+  await expect(page.getByLabel("Match mode")).toBeHidden();
+});

@@ -78,6 +78,7 @@ test("a folder and the whole cluster are watched while the list stays, and a fol
 
     // Searched in the folder at hand, with a total.
     await row(page, "/other/").click();
+    await page.getByRole("searchbox", { name: "Search keys" }).focus();
     await page.getByLabel("Only in /other/").check();
     await page.getByLabel("Search values").check();
     await page.getByRole("searchbox", { name: "Search keys" }).fill("everywhere");
