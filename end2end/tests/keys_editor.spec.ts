@@ -173,3 +173,32 @@ test("three controls precede the keys, which are on the first screen @phone", as
   await page.keyboard.press("Escape");
   await expect(page.getByLabel("Match mode")).toBeHidden();
 });
+
+test("a conflict after a compaction marks the other writer's change", async ({ page, cluster }) => {
+  const editor = await edit(page, cluster, "ttl: 30\nmode: a\n");
+  await editor.fill("ttl: 30\nmode: a\nmine: 1\n");
+  const { header } = JSON.parse(shell(cluster, "etcdctl put /editor/value -w json", "ttl: 35\nmode: a\n"));
+  shell(cluster, `etcdctl compact ${header.revision}`);
+
+  await button(page, "Save").click();
+  await page.getByText("Their changes", { exact: true }).click();
+  await expect(page.locator(".merge-diff mark")).toHaveText(["0", "5"]);
+  await expect(page.locator(".keys-detail .note.tone-bad")).toHaveCount(0);
+  await shotsWideAndNarrow(page, "key-conflict");
+  await button(page, "Keep their version").click();
+});
+
+test("a space around a new key needs an answer, and is shown", async ({ page, cluster }) => {
+  await open(page, `/clusters/${cluster.id}/keys`);
+  for (const [answer, title] of [["Remove the spaces", "/editor/new"], ["Keep the spaces", "/editor/new␣"]]) {
+    await page.getByRole("button", { name: "New key" }).click();
+    await page.getByLabel("Key", { exact: true }).fill("/editor/new ");
+    await page.getByRole("button", { name: "Create" }).click();
+    await shotsWideAndNarrow(page, "key-spaces");
+    await page.getByRole("button", { name: answer }).click();
+    await expect(page.locator(".key-title h2")).toHaveText(title);
+  }
+
+  await expect(page.getByRole("treeitem", { name: "new␣" })).toBeVisible();
+  expect(shell(cluster, "etcdctl get --prefix --keys-only /editor/").split("\n").filter(Boolean)).toEqual(["/editor/new", "/editor/new "]);
+});
