@@ -7,7 +7,7 @@ test("the manual opens from the sidebar, and its links lead to sections", async 
   await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Manual" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "Manual" })).toBeVisible();
   const pages = page.getByRole("main").getByRole("heading", { level: 2 });
-  await expect(pages).toContainText(["Tutorial", "Installation", "Before production", "Activity"]);
+  await expect(pages).toContainText(["Tutorial", "Installation", "adopting clusters", "Backups", "Troubleshooting", "Activity"]);
   await page.getByRole("heading", { name: "Troubleshooting", exact: true }).getByRole("link").click();
   await expect(page.getByRole("heading", { level: 1, name: "Troubleshooting" })).toBeVisible();
   await shotsWideAndNarrow(page, "manual");

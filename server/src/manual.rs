@@ -21,7 +21,7 @@ use std::sync::LazyLock;
 struct Docs;
 
 /// The pages that a new user reads first, in that order.
-const FIRST_PAGES: [&str; 3] = ["tutorial", "installation", "before-production"];
+const FIRST_PAGES: [&str; 5] = ["tutorial", "installation", "clusters", "backups", "troubleshooting"];
 
 /// The rendered pages by name, such as `hosts` or `internals/ssh`.
 static PAGES: LazyLock<BTreeMap<String, Page>> = LazyLock::new(|| {
