@@ -106,7 +106,7 @@ fn request_table(requests: Vec<ApprovalRequest>) -> AnyView {
     let empty = (
         "No approval requests",
         "With the two-person rule, a destructive operation requested by one user must be \
-         approved here by another. Enable the rule in the cluster's Actions menu.",
+         approved here by another. Enable the rule on the cluster's Config tab.",
     );
     table_or_empty(rows, empty, move || {
         view! { <DataTable caption="Approvals" columns=&COLUMNS rows=rows filter=true/> }.boxed()

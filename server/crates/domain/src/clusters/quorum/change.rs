@@ -172,7 +172,7 @@ impl Roster {
         let down: Vec<String> = self.voters().filter(|m| !m.healthy).map(display_name).collect();
         if self.member_add_requires_all_voters && !down.is_empty() {
             return Err(format!(
-                "Unreachable: {}. etcd before 3.5.30 cannot add a member while a voter is down; replace the \
+                "Unreachable: {}. etcd before 3.5.30 and 3.6.11 cannot add a member while a voter is down; replace the \
                  failed member instead",
                 down.join(", ")
             ));
