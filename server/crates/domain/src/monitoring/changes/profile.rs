@@ -166,14 +166,18 @@ impl Profile {
 
     fn changes_in(&self, reading: &Reading) -> Vec<Change> {
         let changes = compare(&self.facts, &reading.facts).map(|(topic, name, before, after)| {
-            let file_time = after.or(before).and_then(|fact| reading.file_times.get(&fact.file));
-            // A value can also come from an old file, because a newer file is gone.
-            let exact = file_time.copied().filter(|at| at.plus_millis(SLACK_MILLIS) >= self.thorough_at);
+            let time_of = |fact: &Fact| reading.file_times.get(&fact.file).copied();
+            let is_old = |fact: &Fact| time_of(fact).is_some_and(|at| at.plus_millis(SLACK_MILLIS) < self.thorough_at);
+            // A value can come from an old file because another file is gone or no longer sets it.
+            let edited =
+                before.filter(|before| after.is_some_and(is_old) && !is_old(before) && !before.file.is_empty());
+            let after = after.map(|after| Fact { file: edited.unwrap_or(after).file.clone(), ..after.clone() });
+            let exact = after.as_ref().or(before).filter(|fact| !is_old(fact)).and_then(time_of);
             Change {
                 topic,
                 name: name.clone(),
                 before: before.cloned(),
-                after: after.cloned(),
+                after,
                 at: exact.unwrap_or(reading.at).min(reading.at),
                 not_before: exact.unwrap_or(self.thorough_at),
                 stage: Stage::Pending,

@@ -72,6 +72,22 @@ fn change_that_waited_weeks_for_a_restart_is_compared_with_the_working_process()
 }
 
 #[test]
+fn removed_override_is_named_instead_of_the_file_that_applies_again() {
+    let set_in = |minute, value: &str, file: &str, files: &[&str]| {
+        let mut reading = reading(minute, Some(-10), &[]);
+        reading.add(Settings, [("quota".to_owned(), Fact::new(value, value, file, &fingerprint))]);
+        reading.file_times.extend(files.iter().map(|file| ((*file).to_owned(), at(-HOUR))));
+        reading
+    };
+    let mut profile = Profile::default();
+    profile.update(&set_in(0, "1", "unit", &["unit"]), Well);
+
+    let files = [set_in(1, "2", "drop-in", &["unit", "drop-in"]), set_in(2, "1", "unit", &["unit"])]
+        .map(|reading| Difference::from(&profile.update(&reading, Well)[0]).file);
+    assert_eq!(files, ["drop-in"; 2]);
+}
+
+#[test]
 fn file_that_was_edited_before_the_first_reading_is_a_change_but_no_event() {
     let mut first = reading(0, Some(-WEEK), &[(Settings, "quota", "2")]);
     first.running_with = vec![(Settings, "quota".into(), Some(fact("1")))];
