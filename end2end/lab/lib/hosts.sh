@@ -204,6 +204,7 @@ remove() {
   umount "$HOSTS/$i/root" 2>/dev/null || true
   mountpoint -q "$HOSTS/$i/root" && die "host $i's disk is still in use"
   ! is_volatile "$i" || "$HERE/disk.sh" remove "$HOSTS/$i"
+  rm -f "$HOSTS/$i/created" # first, so that `up` repeats an interrupted removal
   rm -rf "${HOSTS:?}/$i" "$HOSTS/$i.journal"
   rmdir "/sys/fs/cgroup/blkio/lab-h$i" 2>/dev/null || true
 }
