@@ -48,9 +48,13 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
         match row {
             BannerRow::Finding(status) => findings.row(status, variant),
             BannerRow::Operation => {
-                let row = move || match has_old_quorum.get() {
-                    true => Some(pending_operation::old_quorum_row(&operation.get()?.summary.id, variant)),
-                    false => Some(pending_operation::row(&operation.get()?, severity, variant)),
+                let row = move || {
+                    // Leptos can miss the change of a memo that is read after another one that derives from it.
+                    let pending = operation.get()?;
+                    Some(match has_old_quorum.get() {
+                        true => pending_operation::old_quorum_row(&pending.summary.id, variant),
+                        false => pending_operation::row(&pending, severity, variant),
+                    })
                 };
                 view! { {move || row()} }.into_any()
             }
