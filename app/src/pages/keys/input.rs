@@ -53,21 +53,6 @@ fn escape_spaces(text: &str) -> String {
     text.chars().map(escape).collect()
 }
 
-/// Makes the spaces at both ends of each part of a key's path visible.
-pub(super) fn show_outer_spaces(name: &str) -> String {
-    let show = |part: &str| {
-        let (rest, text) = (part.trim_start(), part.trim());
-        let marks = |spaces: &str| "␣".repeat(spaces.chars().count());
-        [
-            marks(part.strip_suffix(rest).unwrap_or_default()),
-            text.to_owned(),
-            marks(rest.strip_prefix(text).unwrap_or_default()),
-        ]
-        .concat()
-    };
-    name.split('/').map(show).collect::<Vec<_>>().join("/")
-}
-
 /// Parses a key prefix, which may be empty. Errors are reported at `field`.
 pub(crate) fn parse_prefix(field: &'static str, text: &str) -> Result<Key, Problem> {
     let key: Key = text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))?;
@@ -120,11 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn outer_spaces_must_be_confirmed_and_are_shown() {
+    fn outer_spaces_must_be_confirmed() {
         let pasted = " /config/a b\u{a0}";
         assert!(parse_key("key", pasted).is_err());
         assert_eq!(parse_key("key", &escape_spaces(pasted)), Ok(Key::raw(pasted)));
         assert_eq!(parse_key("key", pasted.trim()), Ok(Key::raw("/config/a b")));
-        assert_eq!(show_outer_spaces(pasted), "␣/config/a b␣");
     }
 }

@@ -28,7 +28,7 @@ fn describe_selection(key: &Key, exact: bool) -> String {
     match (exact, key.is_empty()) {
         (true, _) => format!("The key {key}"),
         (false, true) => "All keys in the snapshot".to_owned(),
-        (false, false) => format!("All keys with prefix {key}"),
+        (false, false) => format!("All keys with prefix {}", key.label()),
     }
 }
 

@@ -4,7 +4,6 @@
 //! with a height attribute, because the content security policy forbids inline styles. Focus stays on the list
 //! (`aria-activedescendant`), because the active row may not be rendered.
 
-use super::input::show_outer_spaces;
 use super::tree::{NavKey, Row, RowKind};
 use crate::components::display::Icon;
 use crate::components::keyed;
@@ -13,6 +12,7 @@ use crate::format;
 use leptos::attr::custom::custom_attribute;
 use leptos::prelude::*;
 use leptos::{ev, html};
+use quorate_domain::keys::show_outer_spaces;
 use std::ops::Range;
 use std::sync::Arc;
 

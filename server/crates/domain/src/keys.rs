@@ -14,7 +14,7 @@ mod value;
 pub use bulk::*;
 pub use edit::*;
 pub use format::*;
-pub use key::{BadEscape, Key, MAX_KEY_BYTES, is_invisible};
+pub use key::{BadEscape, Key, MAX_KEY_BYTES, is_invisible, show_outer_spaces};
 pub use line_ending::LineEnding;
 pub use rules::*;
 pub use usage::{KeyUsage, PrefixUsage};

@@ -76,7 +76,7 @@ fn row(id: &ClusterId, usage: &PrefixUsage) -> Row {
     // The key browser shows a folder only if its parents are open too.
     let folders = key.match_indices('/').filter(|(at, _)| *at > 0);
     let open: Vec<String> = folders.map(|(at, _)| format!("open={}", routes::escape(&key[..=at]))).collect();
-    let text = if key.is_empty() { "(no folder)".to_owned() } else { key.clone() };
+    let text = if key.is_empty() { "(no folder)".to_owned() } else { usage.prefix.label() };
     let cells = vec![
         Cell::Link { href: format!("{}?{}", routes::cluster_keys(id), open.join("&")), text },
         Cell::count(usage.keys.0),

@@ -33,6 +33,7 @@ pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: RequestT
     });
     view! {
         <ConfirmDialog open=open title="Delete this key?" confirm_label="Delete" task=task on_confirm=delete>
+            <p><bdi><code>{selected.name().label()}</code></bdi></p>
             <p>"The console keeps the value for a limited time so that you can undo the deletion."</p>
         </ConfirmDialog>
     }

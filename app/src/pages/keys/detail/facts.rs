@@ -5,7 +5,6 @@ use crate::components::display::{Icon, Tone, badge, copy_text};
 use crate::components::layout::Toasts;
 use crate::data::{BoxedView, memo};
 use crate::format;
-use crate::pages::keys::input::show_outer_spaces;
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 
@@ -13,7 +12,7 @@ use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 pub(crate) fn title(key: Key) -> AnyView {
     let toasts = Toasts::get();
     let copied = key.to_string();
-    let name = show_outer_spaces(&copied);
+    let name = key.label();
     view! {
         <div class="key-title">
             <h2><bdi><code>{name}</code></bdi></h2>

@@ -18,8 +18,8 @@ pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
 
 fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     let from = selected.name();
-    let source_name = from.to_string();
-    let name = RwSignal::new(source_name.clone());
+    let source_name = from.label();
+    let name = RwSignal::new(from.to_string());
     // Without delete permission, the user can only copy.
     let can_delete = selected.may(Action::DeleteKeys);
     let keep = RwSignal::new(!can_delete);

@@ -135,7 +135,7 @@ impl BulkMenu {
             allowed.delete.then(|| link_button(ButtonVariant::Danger, path(routes::BulkKeyPage::Delete), "Delete…"));
         view! {
             <section class="key-folder" aria-label="Folder">
-                <h2><bdi><code>{current_folder.to_string()}</code></bdi></h2>
+                <h2><bdi><code>{current_folder.label()}</code></bdi></h2>
                 <p class="muted">{folder_summary(keys)}</p>
                 <div class="form-actions">{restore}{watch}{export}{copy}{scan}{delete}</div>
             </section>
@@ -166,7 +166,11 @@ impl BulkPermissions {
 
 /// Names the keys that the menu's actions apply to.
 fn scope_caption(current_folder: &Key) -> String {
-    if current_folder.is_empty() { "All keys".to_owned() } else { format!("Keys with prefix {current_folder}") }
+    if current_folder.is_empty() {
+        "All keys".to_owned()
+    } else {
+        format!("Keys with prefix {}", current_folder.label())
+    }
 }
 
 fn folder_summary(keys: Option<u64>) -> String {

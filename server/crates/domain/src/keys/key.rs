@@ -23,6 +23,11 @@ impl Key {
         &self.0
     }
 
+    /// The key for a reader. Unlike its `Display`, this cannot be parsed again.
+    pub fn label(&self) -> String {
+        show_outer_spaces(&self.to_string())
+    }
+
     /// As a prefix, an empty key matches all keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -47,6 +52,21 @@ impl Key {
         next.push(0);
         Self(next)
     }
+}
+
+/// Makes the spaces at both ends of each part of a key's path visible.
+pub fn show_outer_spaces(name: &str) -> String {
+    let show = |part: &str| {
+        let (rest, text) = (part.trim_start(), part.trim());
+        let marks = |spaces: &str| "␣".repeat(spaces.chars().count());
+        [
+            marks(part.strip_suffix(rest).unwrap_or_default()),
+            text.to_owned(),
+            marks(rest.strip_prefix(text).unwrap_or_default()),
+        ]
+        .concat()
+    };
+    name.split('/').map(show).collect::<Vec<_>>().join("/")
 }
 
 /// Whether `c` is a control character, a line or paragraph separator, a zero-width character or a bidirectional
@@ -190,5 +210,10 @@ mod tests {
             let key = Key([prefix.0.clone(), rest].concat());
             prop_assert!(key >= prefix && prefix.prefix_end().is_none_or(|end| key < end));
         }
+    }
+
+    #[test]
+    fn label_shows_the_spaces_around_each_part_of_a_path() {
+        assert_eq!(Key::raw(" /config /a b\u{a0}").label(), "␣/config␣/a b␣");
     }
 }

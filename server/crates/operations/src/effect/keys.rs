@@ -161,7 +161,7 @@ impl KeysCall {
 }
 
 pub(crate) fn describe_prefix(prefix: &Key) -> String {
-    if prefix.is_empty() { "all keys".into() } else { format!("the keys with prefix {prefix}") }
+    if prefix.is_empty() { "all keys".into() } else { format!("the keys with prefix {}", prefix.label()) }
 }
 
 #[cfg(test)]
