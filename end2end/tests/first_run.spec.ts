@@ -30,7 +30,10 @@ test("the first run needs only primary buttons @soak", async ({ page, freshConso
   await press("Add 3 hosts");
 
   await expect(primary).toHaveText(wipedHosts.map((host) => `Trust ${host.name}`));
-  for (const host of wipedHosts) await primary.filter({ hasText: host.name }).click();
+  await primary.first().click();
+  await expect(primary).toHaveCount(2);
+  await primary.first().dispatchEvent("click", { detail: 2 });
+  for (const host of wipedHosts.slice(1).reverse()) await primary.filter({ hasText: host.name }).click();
   await expect(page.getByText("3 hosts without a cluster")).toBeVisible({ timeout: 60_000 });
   await press("Install a cluster");
 

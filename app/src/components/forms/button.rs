@@ -41,8 +41,10 @@ pub(crate) fn Button(
             class=variant.class()
             disabled=move || disabled.get() || busy.get()
             aria-busy=move || busy.get().to_string()
-            on:click=move |_| {
-                if let Some(on_press) = on_press {
+            on:click=move |event| {
+                // The first click of a double click may have moved this button under the pointer.
+                let is_repeated = event.detail() > 1 && !matches!(variant, ButtonVariant::Plain | ButtonVariant::Bare);
+                if let Some(on_press) = on_press.filter(|_| !is_repeated) {
                     on_press.try_run(());
                 }
             }
