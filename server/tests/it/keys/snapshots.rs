@@ -100,6 +100,13 @@ async fn encrypted_snapshot_is_decrypted_only_on_request_and_with_the_identity()
     let mut downloads = fixture.app.audit_log().await;
     downloads.retain(|row| row.starts_with("snapshot.download|ok|"));
     assert_eq!(Vec::from_iter(downloads.iter().map(|row| row.contains("decrypted"))), [true, false], "{downloads:?}");
+
+    let file = fixture.app.data_dir().join("vault").join(snapshot["name"].expect_str());
+    let mut damaged = stored.to_vec();
+    damaged[2000] ^= 1;
+    std::fs::write(file, damaged).unwrap();
+    assert_eq!(decrypt(Role::Admin).await.status(), StatusCode::CONFLICT);
+    assert_eq!(fixture.admin.get(&format!("/snapshots/{}", snapshot["id"].expect_str())).await["state"], "failed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

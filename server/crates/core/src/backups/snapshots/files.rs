@@ -8,8 +8,8 @@ use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotBundle};
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
@@ -81,7 +81,7 @@ impl Download {
     pub async fn read(
         self,
         requested: DownloadRange,
-    ) -> Result<BoxStream<'static, Result<Bytes, VaultError>>, CoreError> {
+    ) -> Result<BoxStream<'static, Result<Bytes, CoreError>>, CoreError> {
         let Self { service, storage, snapshot, label, draft, read_guard, decrypts, .. } = self;
         let is_first_part = !matches!(&requested, DownloadRange::Part(range) if range.start > 0);
         service.audit_download(label, &snapshot.id, is_first_part, draft).await?;
@@ -93,15 +93,18 @@ impl Download {
             true => storage.read_decrypted(&snapshot.name).await,
             false => storage.read(&snapshot.name, range).await.map(|read| read.stream),
         };
-        match stream {
-            Ok(stream) => Ok(stream
-                .map(move |chunk| {
-                    let _keep_guard = &read_guard;
-                    chunk
-                })
-                .boxed()),
-            Err(error) => Err(service.handle_read_error(&snapshot, &storage, error).await),
-        }
+        let stream = stream.unwrap_or_else(|error| stream::iter([Err(error)]).boxed());
+
+        let context = Arc::new((service, snapshot, storage, read_guard));
+        let mut stream = stream
+            .or_else(move |error| {
+                let context = context.clone();
+                async move { Err(context.0.handle_read_error(&context.1, &context.2, error).await) }
+            })
+            .boxed();
+        // An error after the first chunk can only end the response. The snapshot's state then explains it.
+        let first = stream.try_next().await?;
+        Ok(stream::iter(first.map(Ok)).chain(stream.fuse()).boxed())
     }
 }
 
@@ -234,7 +237,6 @@ pub(super) fn check_size(snapshot: &Snapshot, bytes: u64) -> Result<u64, VaultEr
 mod tests {
     use super::*;
     use crate::testing::test_console;
-    use futures::stream;
     use quorate_backup_storage::ContentKind;
     use quorate_domain::Timestamp;
     use quorate_domain::backups::snapshots::SnapshotOrigin;
