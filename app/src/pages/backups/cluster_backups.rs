@@ -8,6 +8,7 @@ use super::upload::{UploadTarget, upload_dialog};
 use super::{continuous, drills, schedules, status_list, take, vaults};
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
+use crate::components::denied;
 use crate::components::display::{ProblemBox, Tone, panel_head, text_note};
 use crate::components::forms::{Button, ConfirmDialog, open_dialog_button};
 use crate::components::{RequestTask, keyed};
@@ -44,8 +45,10 @@ pub(crate) fn cluster_backups_view(
     let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
     let take = can_take.then(|| take::button(id, list, vaults, schedules, default_vault));
     let uploading = RwSignal::new(false);
-    let upload =
-        Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| open_dialog_button("Upload…", uploading));
+    let upload = match Session::get().can_in(Some(cluster), Action::ManageSnapshots) {
+        true => open_dialog_button("Upload…", uploading),
+        false => denied(&["Restore…"], Action::RunDangerous, Some(cluster)),
+    };
     view! {
         {status_panel(cluster, list, take)}
         {continuous::panels(cluster, recording, vaults, list)}

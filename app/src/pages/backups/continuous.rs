@@ -10,6 +10,7 @@ mod values;
 
 use super::list::SnapshotList;
 use super::status_list;
+use crate::components::denied;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, panel_head};
 use crate::components::forms::Button;
 use crate::data::memo;
@@ -106,6 +107,10 @@ pub(super) fn panels(
             {settings::button(recording, vaults)}
         }
         .into_any()
+    });
+    let actions = actions.or_else(|| {
+        let is_off = !recording.status.with_untracked(|status| status.enabled);
+        is_off.then(|| denied(&["Enable…"], Action::ManageSnapshots, Some(&recording.cluster.get_value())))
     });
     let messages = memo(move || recording.status.with(status_messages));
     let rows = memo(move || recording.status.with(|status| window_rows(&status.windows)));
