@@ -56,6 +56,8 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     });
     let keep_theirs = (!deleted).then(|| view! { <Button label="Keep their version" on_press=keep_theirs/> });
     let has_conflicts = memo(move || draft.text.with(|text| count_conflicts(text) > 0));
+    // The conflict markers would be reported as syntax errors.
+    let syntax = Signal::derive(move || if has_conflicts.get() { "any".to_owned() } else { draft.syntax.get() });
     let value_error = task.field_error("value");
     let save_anyway =
         move || if has_conflicts.get() { None } else { save_anyway_button(draft, value_error, save_unvalidated) };
@@ -79,7 +81,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
         })}
         <div class="form key-form">
             {merge_controls}
-            {value_editor("Merged", "", draft.text, draft.syntax.into(), value_error)}
+            {value_editor("Merged", "", draft.text, syntax, value_error)}
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions key-actions">
                 <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=has_conflicts on_press=save_validated/>
