@@ -10,7 +10,7 @@ import { dirname } from "node:path";
 import { Api, BINARY, TOP, createToken } from "../lib/console.mjs";
 import { MIRROR, authorize, lab, labAsync, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test, type LabHost } from "./fixtures";
-import { expectOutcome, fillLogin, hydrated, live, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { consoleKey, expectOutcome, fillLogin, hydrated, live, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
 
 const PASSWORD = "nine quiet otters swim";
 
@@ -49,7 +49,7 @@ async function issueCertificate(page: Page, cluster: string) {
 }
 
 async function addHost(page: Page, member: LabHost) {
-  authorize([member.number], await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText());
+  authorize([member.number], await consoleKey(page));
   await page.getByLabel("Hosts", { exact: true }).fill(`${member.target} ${member.name}`);
   await press(page, "Add 1 host");
   await press(page, `Trust ${member.name}`);
@@ -97,7 +97,7 @@ async function completeChecklist(page: Page, link: string, member: LabHost, endp
   await hydrated(page);
   await addHost(page, member);
 
-  await follow("Install or adopt a cluster");
+  await follow("Install a cluster");
   const cluster = await installCluster(page, "orders", member);
   const { ca } = await issueCertificate(page, cluster);
 
@@ -135,11 +135,12 @@ async function completeChecklist(page: Page, link: string, member: LabHost, endp
   return { cluster, ca, sheet, identity };
 }
 
-/** Takes the first snapshots of a cluster, into the preselected storage. */
+/** Takes snapshots after the first scheduled one, into the preselected storage. */
 async function takeSnapshots(page: Page, cluster: string, total: number) {
   await open(page, `${cluster}/backups`);
   await live(page);
-  for (let count = 1; count <= total; count++) {
+  await expect(verified(page)).toHaveCount(1, { timeout: 120_000 });
+  for (let count = 2; count <= total + 1; count++) {
     await press(page, "Take snapshot…");
     await expect(page.getByRole("dialog").locator("option:checked")).toHaveText(s3.bucket);
     await press(page, "Take snapshot");

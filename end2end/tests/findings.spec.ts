@@ -96,7 +96,7 @@ test("one click schedules daily snapshots", async ({ page, console: server, clus
   await open(page, `/clusters/${cluster.id}`);
   await page.getByRole("button", { name: "Show advice" }).click();
   await page.getByRole("button", { name: "Schedule daily snapshots" }).click();
-  await expect(page.getByText("Snapshots are scheduled")).toBeVisible();
+  await expect(page.getByText("A snapshot is taken now")).toBeVisible();
   const [schedule] = await server.api.get(`/clusters/${cluster.id}/schedules`);
   expect(JSON.stringify(schedule)).toContain("0 2 * * *");
   await server.api.call("DELETE", `/clusters/${cluster.id}/schedules/${schedule.id}`);

@@ -4,7 +4,7 @@ import { Api, createToken, until } from "../lib/console.mjs";
 import { authorize } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { PASSWORD } from "./people";
-import { expectOutcome, hydrated, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
+import { consoleKey, expectOutcome, hydrated, open, reauthenticateIfAsked, shotsWideAndNarrow } from "./steps";
 
 test("the first run needs only primary buttons @soak", async ({ page, freshConsole: server, wipedHosts, expectedTrouble }) => {
   test.setTimeout(600_000);
@@ -24,8 +24,7 @@ test("the first run needs only primary buttons @soak", async ({ page, freshConso
 
   await expect(page).toHaveURL(/\/hosts\/add/);
   await hydrated(page);
-  const command = await page.locator(".copy-box code:visible").innerText();
-  authorize(wipedHosts.map((host) => host.number), command.match(/ssh-ed25519 [\w+/=]+/)![0]);
+  authorize(wipedHosts.map((host) => host.number), await consoleKey(page));
   await page.getByLabel("Hosts", { exact: true }).fill(wipedHosts.map((host) => `${host.target} ${host.name}`).join("\n"));
   await press("Add 3 hosts");
 

@@ -2,7 +2,7 @@
 import { expect, refusal, test, type LabHost } from "./fixtures";
 import { until } from "../lib/console.mjs";
 import { authorize, certify, fingerprints, knownHosts, lab, noteUsed } from "../lib/lab.mjs";
-import { hydrated, logIn, open, shots, shotsWideAndNarrow } from "./steps";
+import { consoleKey, hydrated, logIn, open, shots, shotsWideAndNarrow } from "./steps";
 import type { Page } from "@playwright/test";
 import { generateKeyPairSync } from "node:crypto";
 
@@ -12,7 +12,7 @@ const badge = (page: Page, name: string) => page.getByRole("row", { name: new Re
 /** Adds hosts by pasting lines and trusts them after comparing what is on screen with what the hosts have. `key` is an imported one. */
 async function addAndTrust(page: Page, lines: string[], hosts: LabHost[], elevation?: [string, string], key?: string) {
   await open(page, "/hosts/add");
-  authorize(hosts.map((host) => host.number), await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText());
+  authorize(hosts.map((host) => host.number), await consoleKey(page));
   await field(page).fill(lines.join("\n"));
   if (elevation) {
     await page.getByLabel("Root access").selectOption({ label: elevation[0] });
@@ -234,7 +234,7 @@ test("known_hosts lines and an authority spare the comparing @soak", async ({ pa
   const [one, two] = wipedHosts;
   await logIn(page, server.logins.admin);
   await open(page, "/hosts/add");
-  authorize([one.number, two.number], await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText());
+  authorize([one.number, two.number], await consoleKey(page));
   await field(page).fill(`${one.target} ${one.name}\n${two.target} ${two.name}`);
   const lines = page.getByLabel("known_hosts entries");
   await lines.fill(`nonsense\n${knownHosts(one.number)}`);

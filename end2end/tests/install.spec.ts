@@ -191,7 +191,7 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   await expect(page.getByRole("heading", { level: 1, name: "demo" })).toBeVisible();
   await live(page);
   await expect(page.locator(".cluster-health")).toHaveText("Healthy: 3 of 3 voters, can lose 1");
-  await expect(page.locator(".cluster-facts")).toHaveText(/^leader lab\d · etcd 3\.5\.16 · rev \d+ · no backup yet$/);
+  await expect(page.locator(".cluster-facts")).toHaveText(/^leader lab\d · etcd 3\.5\.16 · rev \d+ · backup .+$/);
   const members = page.getByRole("region", { name: "Members", exact: true });
   await expect(members.getByRole("cell", { name: "Healthy" })).toHaveCount(3);
   await expect(members.getByText("leader", { exact: true })).toHaveCount(1);
@@ -204,7 +204,7 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
     await expect(details).toBeHidden();
   }
   await expect(page.getByRole("region", { name: "Timeline" }).getByRole("listitem").filter({ hasText: "Install demo" })).toContainText("Done");
-  await expect(figure(page, "Last backup")).toContainText(/None\s*Scheduled/);
+  await expect(figure(page, "Last backup")).toContainText(/(ago|now)\s*Scheduled/);
   await expect(figure(page, "Next certificate expiry")).toContainText(/in \d+ d/, { timeout: 40_000 });
   await expect(page.getByText("TLS is not enabled. Anyone who can reach")).toHaveCount(0);
   const { id } = await server.api.healthy("demo");

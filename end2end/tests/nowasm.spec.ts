@@ -58,5 +58,6 @@ test("sets a console up @smoke", async ({ page, freshConsole }) => {
   await page.getByLabel("Password", { exact: true }).fill("nine quiet otters swim");
   await page.getByRole("button", { name: "Create the first admin" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "Add hosts" })).toBeVisible();
+  await page.getByText("Other ways to install the key").click();
   await expect(page.getByText(/^ssh-ed25519 /)).toBeVisible();
 });

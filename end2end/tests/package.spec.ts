@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { BINARY, TOP, startConsole } from "../lib/console.mjs";
 import { MIRROR, authorize, onHost } from "../lib/lab.mjs";
 import { expect, refusal, test, type LabHost } from "./fixtures";
-import { expectOutcome, hydrated, live, open, reauthenticateIfAsked } from "./steps";
+import { consoleKey, expectOutcome, hydrated, live, open, reauthenticateIfAsked } from "./steps";
 
 const PASSWORD = "nine quiet otters swim";
 const CONFIG = "/etc/quorate/quorate.toml";
@@ -41,7 +41,7 @@ async function installCluster(page: Page, link: string, member: LabHost) {
   await expect(page).toHaveURL(/\/hosts\/add\?first=1$/);
   await hydrated(page);
 
-  authorize([member.number], await page.locator("code", { hasText: /^ssh-ed25519 / }).innerText());
+  authorize([member.number], await consoleKey(page));
   await page.getByLabel("Hosts", { exact: true }).fill(`${member.target} ${member.name}`);
   await page.getByRole("button", { name: "Add 1 host" }).click();
   await page.getByRole("button", { name: `Trust ${member.name}`, exact: true }).click();
@@ -61,7 +61,6 @@ async function installCluster(page: Page, link: string, member: LabHost) {
   const backups = `${page.url()}/backups`;
   await open(page, backups);
   await live(page);
-  await page.getByRole("button", { name: "Take snapshot", exact: true }).click();
   await expect(verified(page)).toBeVisible({ timeout: 120_000 });
   return backups;
 }

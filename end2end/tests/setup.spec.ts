@@ -2,7 +2,7 @@
 import { expect, refusal, test } from "./fixtures";
 import { until } from "../lib/console.mjs";
 import { addressOf, authorize, fingerprints } from "../lib/lab.mjs";
-import { expectNoSidewaysScroll, hydrated, shots, shotsWideAndNarrow } from "./steps";
+import { consoleKey, expectNoSidewaysScroll, hydrated, shots, shotsWideAndNarrow } from "./steps";
 import { existsSync, readFileSync, statSync } from "node:fs";
 
 /** The set-up link: on the terminal, or (as here, without one) in a file that only its owner can read. */
@@ -35,7 +35,7 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
   await hydrated(page);
   await expect(step).toHaveText("Console SSH key");
   await expect(page.getByText("master.key")).toBeVisible();
-  const key = await page.locator("code", { hasText: /^ssh-ed25519 / }).evaluate((code) => code.textContent);
+  const key = await consoleKey(page);
   await expectNoSidewaysScroll(page);
   await shots(page, "setup-key");
 

@@ -72,6 +72,11 @@ export async function live(page: Page) {
   await expect(page.locator(".link-live")).toBeAttached();
 }
 
+/** The console's public key, from the command on the page that adds hosts. */
+export async function consoleKey(page: Page): Promise<string> {
+  return (await page.locator(".copy-box code:visible").innerText()).match(/ssh-ed25519 [\w+/=]+/)![0];
+}
+
 /** Opens a tab of the current cluster. */
 export async function openTab(page: Page, name: string) {
   const tab = page.getByRole("navigation", { name: "Cluster", exact: true }).getByRole("link", { name, exact: true });
