@@ -114,6 +114,8 @@ test("a snapshot is taken, downloaded whole, protected, brought back as a file, 
   } finally {
     rmSync(scratch, { recursive: true, force: true });
     onHost(cluster.hosts[0].number, "etcdctl del --prefix /backup/");
+    // The console can report this deletion as a loss during a later test.
+    server.standing = undefined;
   }
 });
 
