@@ -99,7 +99,7 @@ async fn encrypted_snapshot_is_decrypted_only_on_request_and_with_the_identity()
     assert!(stored.starts_with(b"age-encryption.org/"));
     let mut downloads = fixture.app.audit_log().await;
     downloads.retain(|row| row.starts_with("snapshot.download|ok|"));
-    assert_eq!(Vec::from_iter(downloads.iter().map(|row| row.contains("decrypted"))), [true, false], "{downloads:?}");
+    assert_eq!(Vec::from_iter(downloads.iter().map(|row| row.contains("decrypted"))), [false, true], "{downloads:?}");
 
     let file = fixture.app.data_dir().join("vault").join(snapshot["name"].expect_str());
     let mut damaged = stored.to_vec();
