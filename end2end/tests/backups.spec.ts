@@ -260,8 +260,9 @@ test("a viewer sees how backups stand and is offered nothing; what the pages hid
   await live(page);
   await expect(region(page, "Backups")).toBeVisible();
   for (const name of ["Take snapshot", "Upload…", "Add a schedule", "Download", "Restore…", "Actions…"]) {
-    await expect(page.getByRole("button", { name, exact: true })).toHaveCount(0);
+    await expect(page.getByRole("button", { name, exact: true, disabled: false })).toHaveCount(0);
   }
+  await expect(page.locator(".denied", { hasText: "Restore…" })).toContainText("Requires the admin role. Ask e2e-admin.");
   await open(page, "/backups");
   await expect(page.getByRole("button", { name: "Add backup storage" })).toHaveCount(0);
   const refused = await page.request.post(`${server.url}/rpc/take_snapshot`, { data: { cluster: cluster.id, vault: null }, headers: { origin: server.url } });
