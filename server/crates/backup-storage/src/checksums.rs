@@ -3,10 +3,9 @@
 
 use crate::error::VaultError;
 use memchr::memmem;
-use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
+use quorate_bolt::{self as bolt, Sha256, StreamMetadata, StreamScanner};
 use quorate_domain::backups::snapshots::RequiredKey;
 use quorate_domain::etcd::version::Version;
-use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
 const CHECKSUM_BYTES: usize = 32;
@@ -112,7 +111,7 @@ impl StreamVerifier {
         Self {
             kind,
             bytes: 0,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             tail: Vec::with_capacity(2 * CHECKSUM_BYTES),
             head: Vec::new(),
             pages: StreamScanner::default(),
@@ -192,7 +191,7 @@ impl StreamVerifier {
                 Err(InvalidDatabase::InvalidLength { actual })
             };
         }
-        let matches = self.hash.clone().finalize().as_slice() == self.tail.as_slice();
+        let matches = self.hash.clone().finalize().as_ref() == self.tail.as_slice();
         if matches { Ok(Some(true)) } else { Err(InvalidDatabase::ChecksumMismatch) }
     }
 }
@@ -201,6 +200,7 @@ impl StreamVerifier {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use sha2::Digest;
 
     fn summarize(kind: ContentKind, bytes: &[u8], chunk: usize) -> Result<StreamSummary, InvalidDatabase> {
         let mut verifier = StreamVerifier::new(kind);
@@ -210,14 +210,14 @@ mod tests {
 
     fn database_with_checksum(pages: u64) -> Vec<u8> {
         let mut bytes = bolt::sample_database(pages);
-        bytes.extend(Sha256::digest(&bytes));
+        bytes.extend(sha2::Sha256::digest(&bytes));
         bytes
     }
 
     #[test]
     fn detects_the_trailing_etcd_checksum() {
         let (plain, snapshot) = (bolt::sample_database(3), database_with_checksum(3));
-        let sha256 = |bytes: &[u8]| hex::encode(Sha256::digest(bytes));
+        let sha256 = |bytes: &[u8]| hex::encode(sha2::Sha256::digest(bytes));
         let expected = StreamSummary {
             required_keys: Vec::new(),
             bytes: 3 * 4096 + 32,
@@ -266,7 +266,7 @@ mod tests {
             verifier.update(rest);
             let summary = verifier.finish().expect("any content is accepted");
             prop_assert_eq!(summary.bytes, bytes.len() as u64);
-            prop_assert_eq!(summary.sha256, hex::encode(Sha256::digest(&bytes)));
+            prop_assert_eq!(summary.sha256, hex::encode(sha2::Sha256::digest(&bytes)));
         }
 
         #[test]

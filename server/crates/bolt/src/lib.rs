@@ -10,6 +10,7 @@
 //! The format is bbolt version 2, unchanged since 2013 and written by etcd 3.4 to 3.7.
 
 mod alarms;
+mod checksum;
 mod head;
 mod page;
 mod reader;
@@ -18,6 +19,7 @@ mod tree;
 mod writer;
 
 pub use alarms::Alarms;
+pub use checksum::{Sha256, append_checksum};
 #[cfg(any(test, feature = "sample"))]
 pub use head::sample_database;
 pub use head::{HEAD_BYTES, min_file_size};

@@ -8,9 +8,9 @@ use crate::error::EtcdError;
 use crate::kv::{Pair, Range, RangeEnd, RangeReply};
 use crate::pager::{INITIAL_PAGE_KEYS, PageSize, reduced_limit};
 use crate::window::{Window, next_start};
+use quorate_bolt::Sha256;
 use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::json_u64::JsonU64;
-use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 

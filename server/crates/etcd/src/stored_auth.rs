@@ -3,14 +3,13 @@
 //! All functions block. A change is not atomic, so apply it only to a temporary copy.
 
 use prost::Message;
-use quorate_bolt::{Reader, Writer};
+use quorate_bolt::{Reader, Writer, append_checksum};
 use quorate_domain::etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
 use quorate_domain::etcd::restored_auth::SnapshotAuth;
 use secrecy::{ExposeSecret, SecretString};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, Seek, Write};
+use std::io;
 use std::path::Path;
 
 const SETTINGS_BUCKET: &[u8] = b"auth";
@@ -142,9 +141,6 @@ fn put(database: &Path, bucket: &[u8], key: &[u8], value: Vec<u8>) -> io::Result
     let mut file = writer.finish()?;
 
     file.set_len(file.metadata()?.len() / SECTOR_BYTES * SECTOR_BYTES)?;
-    file.rewind()?;
-    let mut checksum = Sha256::new();
-    io::copy(&mut BufReader::with_capacity(1 << 20, &file), &mut checksum)?;
-    file.write_all(&checksum.finalize())?;
+    append_checksum(&mut file)?;
     file.sync_all()
 }

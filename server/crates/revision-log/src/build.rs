@@ -6,13 +6,12 @@ use crate::key_table::short_hash;
 use crate::segment::KeyAndLease;
 use crate::{decode, invalid};
 use prost::Message;
-use quorate_bolt::Writer;
+use quorate_bolt::{Writer, append_checksum};
 use quorate_disk::CheckedFile;
 use quorate_domain::backups::continuous::GUESSED_LEASE_TTL_SECONDS;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Seek, Write};
+use std::io::{self, BufWriter};
 
 const LEASE_BUCKET: &[u8] = b"lease";
 const BUFFER_BYTES: usize = 1 << 20;
@@ -52,7 +51,7 @@ impl History {
 
     /// Writes a snapshot of `revision`, with etcd's trailing checksum, to the empty file `out`. Returns the number of
     /// leases whose TTL is in neither the log nor the base snapshot.
-    pub fn build(&mut self, revision: u64, mut out: &File) -> io::Result<usize> {
+    pub fn build(&mut self, revision: u64, out: &File) -> io::Result<usize> {
         let mut writer = Writer::new(BufWriter::with_capacity(BUFFER_BYTES, CheckedFile(out)))?;
         let mut leases = self.write_keys(revision, &mut writer)?;
         self.spool.scan_leases(revision, |lease, ttl| {
@@ -83,10 +82,7 @@ impl History {
         }
         writer.finish()?;
 
-        let mut hasher = Sha256::new();
-        out.rewind()?;
-        io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, out), &mut hasher)?;
-        out.write_all(&hasher.finalize())?;
+        append_checksum(out)?;
         Ok(guessed_ttls)
     }
 

@@ -5,12 +5,12 @@ use crate::effect::LaneLocation;
 use crate::error::{CallError, OperationError};
 use crate::steps::files;
 use crate::steps::restore::processing_timeout_seconds;
+use quorate_bolt::Sha256;
 use quorate_domain::{SecretId, SnapshotId};
 use quorate_etcd::stored_auth;
 use quorate_remote::Command;
-use sha2::{Digest, Sha256};
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io;
 use std::path::{Path, PathBuf};
 
 impl StepExecutor {
@@ -49,9 +49,7 @@ impl StepExecutor {
         bytes: u64,
     ) -> Result<(), OperationError> {
         let sha256 = blocking("Cannot read the console's copy of the snapshot", move || {
-            let mut digest = Sha256::new();
-            io::copy(&mut BufReader::with_capacity(1 << 20, File::open(local)?), &mut digest)?;
-            Ok(hex::encode(digest.finalize()))
+            Ok(hex::encode(Sha256::of(File::open(local)?)?))
         })
         .await?;
 

@@ -9,13 +9,13 @@ use crate::effect::{ClusterTarget, FencedData, LaneLocation, SnapshotRef, Snapsh
 use crate::error::{CallError, OperationError};
 use crate::steps::restore::transfer_timeout_seconds;
 use crate::survivor::{self, DataDirState};
+use quorate_bolt::Sha256;
 use quorate_domain::OperationId;
 use quorate_domain::backups::snapshots::{ContentSummary, SurvivingData};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use quorate_etcd::KvHash;
 use quorate_remote::Command;
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -106,7 +106,7 @@ impl StepExecutor {
 
         let (mut report, mut received) = (self.transfer_reporter(location, "downloaded", size), 0);
         let mut file = std::io::BufWriter::new(std::fs::File::create(&partial).map_err(local_error)?);
-        let (mut digest, mut write_error) = (Sha256::new(), None);
+        let (mut digest, mut write_error) = (Sha256::default(), None);
         let mut on_output = |bytes: &[u8]| {
             received += bytes.len() as u64;
             report(received);
