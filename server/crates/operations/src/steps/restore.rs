@@ -74,11 +74,19 @@ impl RestoreSpec<'_> {
         let database = self.database_path();
         let upload = SnapshotWork::Upload { snapshot: snapshot.clone(), path: database.clone() };
         let seconds = processing_timeout_seconds(snapshot.bytes.0);
-        let mut transfer = vec![Action::from(Effect::Snapshot(upload)).unless(Condition::exists(&database))];
-        // A login can change the checksum, so the upload verifies that file itself.
-        if snapshot.login.is_none() {
-            transfer.push(files::verify(&database, &snapshot.sha256).with_timeout(seconds).into());
-        }
+        let upload = Action::from(Effect::Snapshot(upload)).unless(Condition::exists(&database));
+        let verify = files::verify(&database, &snapshot.sha256).with_timeout(seconds);
+
+        let transfer = match (&snapshot.login, has_checksum) {
+            // A login can change the checksum, so the upload verifies that file itself.
+            (Some(_), _) => vec![upload],
+            // etcdutl verifies etcd's checksum. If it has failed before, a damaged file must be uploaded again.
+            (None, true) => {
+                let is_first_attempt = Condition::absent(&format!("{}.part", self.prepared_dir()));
+                vec![Action::from(verify.allow_status(1)).unless(is_first_attempt), upload]
+            }
+            (None, false) => vec![upload, verify.into()],
+        };
         self.prepare_with_transfer(transfer, seconds, has_checksum)
     }
 
