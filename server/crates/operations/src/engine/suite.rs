@@ -8,6 +8,7 @@ use crate::context::{EngineEvents, Planner};
 use crate::effect::{LaneLocation, Run};
 use crate::error::OperationError;
 use crate::executor::{Executor, LaneWork, StepContext};
+use crate::plan::Lane;
 use crate::plan::Plan;
 use async_trait::async_trait;
 use quorate_domain::hosts::{HostSummary, Trust};
@@ -27,10 +28,10 @@ mod promises;
 mod rollback;
 mod stop;
 
-/// The lanes that were applied and not rolled back, as (step, location name).
+/// The lanes that were applied and not rolled back, as the indexes of the step and the lane.
 #[derive(Default)]
 struct AppliedLanes {
-    lanes: Mutex<BTreeSet<(usize, String)>>,
+    lanes: Mutex<BTreeSet<(usize, usize)>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -61,8 +62,12 @@ struct RecordingExecutor {
 #[async_trait]
 impl Executor for RecordingExecutor {
     async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
-        let lane =
-            self.plan.steps[task.step].lanes.iter().find(|l| l.location == *location).expect("a lane of the plan");
+        // A step can have two lanes on one host.
+        let is_lane = |lane: &Lane| {
+            lane.location == *location && [work.actions, work.actions_to_undo].contains(&lane.actions.as_slice())
+        };
+        let lanes = &self.plan.steps[task.step].lanes;
+        let (index, lane) = lanes.iter().enumerate().find(|(_, lane)| is_lane(lane)).expect("a lane of the plan");
         let forward = work.actions == lane.actions.as_slice();
         let actions_to_undo = if forward { &[][..] } else { lane.actions.as_slice() };
         assert_eq!(work.actions_to_undo, actions_to_undo, "only a rollback waits for the step's running jobs");
@@ -70,7 +75,7 @@ impl Executor for RecordingExecutor {
         if forward && fault == Fault::Fail(task.step) {
             return Err(OperationError::Verify("told to fail".into()));
         }
-        let key = (task.step, location.name().to_owned());
+        let key = (task.step, index);
         if forward {
             self.applied.lanes.lock().expect("lock").insert(key);
         } else {
@@ -215,12 +220,12 @@ impl Fixture {
         refused
     }
 
-    fn all_lanes(&self) -> BTreeSet<(usize, String)> {
+    fn all_lanes(&self) -> BTreeSet<(usize, usize)> {
         let steps = self.plan.steps.iter().enumerate();
-        steps.flat_map(|(i, s)| s.lanes.iter().map(move |l| (i, l.location.name().to_owned()))).collect()
+        steps.flat_map(|(i, s)| (0..s.lanes.len()).map(move |lane| (i, lane))).collect()
     }
 
-    fn applied_lanes(&self) -> BTreeSet<(usize, String)> {
+    fn applied_lanes(&self) -> BTreeSet<(usize, usize)> {
         self.applied.lanes.lock().expect("lock").clone()
     }
 

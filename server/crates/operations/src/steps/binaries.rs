@@ -35,6 +35,11 @@ impl Release {
         format!("{}/{}.tar.gz", Self::dir(), self.version.archive_stem(self.arch))
     }
 
+    pub(super) fn push_to(&self, path: String) -> Effect {
+        let Self { version, arch, sha256, base_url } = self.clone();
+        Effect::PushArchive { version, arch, sha256, base_url, path }
+    }
+
     fn url(&self) -> String {
         let stem = self.version.archive_stem(self.arch);
         format!("{}/v{}/{stem}.tar.gz", self.base_url.trim_end_matches('/'), self.version)
@@ -79,13 +84,7 @@ pub fn download(release: &Release) -> ReversibleActions {
 }
 
 pub fn push(release: &Release) -> ReversibleActions {
-    let push = Effect::PushArchive {
-        version: release.version,
-        arch: release.arch,
-        sha256: release.sha256.clone(),
-        base_url: release.base_url.clone(),
-        path: release.archive(),
-    };
+    let push = release.push_to(release.archive());
     transfer_archive(release, vec![push.into(), files::verify(&release.archive(), &release.sha256).into()])
 }
 

@@ -136,24 +136,27 @@ impl RecoveryEtcd<'_> {
         Ok(format!("{}{timing}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
     }
 
+    fn user_and_group(&self) -> (&str, &str) {
+        self.spec.owner.split_once(':').unwrap_or((self.spec.owner, self.spec.owner))
+    }
+
+    fn create_scratch_dir(&self) -> Action {
+        let (user, group) = self.user_and_group();
+        Run::new(["install", "-d", "-o", user, "-g", group, "-m", "0700", &self.scratch_dir()]).into()
+    }
+
+    /// Uploads the release of the temporary etcd. `None` if the installed etcd is used.
+    pub fn upload(&self) -> Option<ReversibleActions> {
+        let (release, archive) = (self.release.as_ref()?, format!("{}/etcd.tar.gz", self.scratch_dir()));
+        let verify = super::files::verify(&archive, &release.sha256);
+        let actions = vec![self.create_scratch_dir(), release.push_to(archive).into(), verify.into()];
+        Some(ReversibleActions { actions, undo: self.clean_up() })
+    }
+
     /// Starts the temporary etcd on a duplicate of the cold copy and saves a snapshot.
     pub fn save_snapshot(&self) -> Result<ReversibleActions, String> {
-        let (scratch_dir, conf) = (self.scratch_dir(), self.conf()?);
-        let (user, group) = self.spec.owner.split_once(':').unwrap_or((self.spec.owner, self.spec.owner));
-        let archive = format!("{scratch_dir}/etcd.tar.gz");
-        let mut actions: Vec<Action> =
-            vec![Run::new(["install", "-d", "-o", user, "-g", group, "-m", "0700", &scratch_dir]).into()];
-        if let Some(release) = &self.release {
-            let push = Effect::PushArchive {
-                version: release.version,
-                arch: release.arch,
-                sha256: release.sha256.clone(),
-                base_url: release.base_url.clone(),
-                path: archive.clone(),
-            };
-            actions.push(push.into());
-            actions.push(super::files::verify(&archive, &release.sha256).into());
-        }
+        let (scratch_dir, conf, (user, group)) = (self.scratch_dir(), self.conf()?, self.user_and_group());
+        let mut actions = vec![self.create_scratch_dir()];
         let (owner, file_group) = (user.to_owned(), group.to_owned());
         let path = format!("{scratch_dir}/etcd.conf");
         actions

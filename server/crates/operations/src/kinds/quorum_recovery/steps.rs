@@ -86,6 +86,13 @@ impl RecoveryPlanBuilder<'_> {
                 .iter()
                 .map(|member| member.lane(ReversibleActions { actions: member.stop(), undo: Vec::new() })),
         );
+        // etcd takes a second to stop, and the upload about as long.
+        if let DataSource::DatabaseAndWal { host, temp_etcd } = &self.source
+            && let Some(upload) = temp_etcd.upload()
+        {
+            stop.title = "Stop all members, and upload the temporary etcd meanwhile".into();
+            stop.lanes.push(self.member_restore(host)?.lane(upload));
+        }
         for lane in hold.lanes.iter_mut().chain(&mut stop.lanes) {
             lane.actions.insert(0, self.still_no_quorum_guard());
         }

@@ -298,6 +298,17 @@ fn unmet_recovery_preconditions_are_failed_checks() {
 }
 
 #[test]
+fn temporary_etcd_is_uploaded_while_the_members_stop() {
+    let plan = sample_plan();
+    let [stop, upload] = &step(&plan, "stop").lanes[..] else { panic!("expected two lanes") };
+
+    let archive = ".rescue-20261125-ab12cd34/etcd.tar.gz";
+    assert_eq!(stop.location, upload.location);
+    assert!(to_json(&upload.actions).contains(archive) && !to_json(&step(&plan, "take").lanes).contains(archive));
+    assert!(to_json(&upload.undo).contains(r#""rm","-rf","/var/lib/etcd/.rescue-20261125-ab12cd34""#));
+}
+
+#[test]
 fn recovery_verifies_quorum_loss_before_it_blocks_etcd_startup_or_stops_etcd() {
     let (record, mut report) = survivor_report(5, 2);
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
