@@ -66,7 +66,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     cluster.remove_member(&spare).await;
 
     // Power off after the promotion: two of three voters are still a quorum.
-    let operation = cluster.interrupt_before_step("add_member", add, "remove_archive", power_off).await;
+    let operation = cluster.interrupt_before_step("add_member", add, "verify", power_off).await;
     cluster.assert_paused(&operation, &spare.name).await;
     cluster.wait_for_voters(2, 3).await;
     cluster.env.lab.start(&spare).await;

@@ -121,10 +121,7 @@ pub(crate) mod tests {
         let plan = sample_plan();
         assert!(plan.can_start(), "{:?}", plan.checks);
         let step_keys = keys(&plan);
-        assert_eq!(
-            step_keys[step_keys.len() - 4..],
-            ["promote_lab4", "remove_archive", "other_configurations", "verify"]
-        );
+        assert_eq!(step_keys[step_keys.len() - 3..], ["promote_lab4", "other_configurations", "verify"]);
         let restarted = keys(&plan_with(&sample::context(3, &[]), |p| p.restart_others = true));
         assert_eq!(restarted.iter().filter(|key| key.starts_with("restart_")).count(), 3);
         let single_member = plan_with(&sample::context(1, &[]), |p| p.restart_others = true);

@@ -252,7 +252,6 @@ pub(crate) mod tests {
                 "members_agree",
                 "state_existing",
                 "verify",
-                "remove_archive",
                 "register"
             ]
         );
@@ -260,8 +259,20 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn release_archive_is_removed_even_if_the_binaries_were_already_installed() {
-        let plan = sample_plan();
+    fn downloaded_archive_is_removed_before_the_first_sync() {
+        for lane in &sample_plan().steps[0].lanes {
+            let last = serde_json::to_string(&lane.actions.last()).expect("json");
+            assert!(
+                last.contains(r#""rm","-f","/var/lib/quorate-host/releases/etcd-v3.5.16-linux-amd64.tar.gz""#),
+                "{last}"
+            );
+            assert!(lane.actions.iter().all(crate::durability::changes_host), "{lane:?}");
+        }
+    }
+
+    #[test]
+    fn uploaded_archive_is_removed_even_if_the_binaries_were_already_installed() {
+        let plan = plan_from(Scheme::Http, BinarySource::Push, None);
         let step = plan.steps.iter().find(|s| s.key == "remove_archive").expect("step");
         for lane in &step.lanes {
             assert_eq!(lane.unless, None);

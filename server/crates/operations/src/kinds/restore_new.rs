@@ -333,7 +333,6 @@ pub(crate) mod tests {
             "content",
             "clear_alarms",
             "verify",
-            "remove_archive",
             "tidy",
             "register",
         ];

@@ -90,23 +90,22 @@ impl<'a> Provision<'a> {
             BinarySource::Push => "Upload",
             BinarySource::Download => "Download",
         };
-        let title = format!("{transfer} etcd {} and verify its SHA-256 checksum", params.version);
+        let title = format!("{transfer} etcd {}, verify its SHA-256 checksum and unpack it", params.version);
         let transfer = self.step("bring_archive", &title, |member_host| self.archive_lane(member_host));
         let dir = self.hosts.first().map_or(BIN_DIR, |member_host| &member_host.footprint.bin_dir);
         let title = format!("Install etcd, etcdctl and etcdutl in {dir}");
         let install = self.step("install_binaries", &title, |member_host| self.binaries_lane(member_host));
-        // A binary directory other than `BIN_DIR` may not exist yet, so the directories are then created before the
-        // install.
-        if dir == BIN_DIR { vec![transfer, install, accounts_step] } else { vec![transfer, accounts_step, install] }
+        // A binary directory other than `BIN_DIR` may not exist yet, so the directories are then created first.
+        if dir == BIN_DIR { vec![transfer, install, accounts_step] } else { vec![accounts_step, transfer, install] }
     }
 
-    /// Removes the archives after the members have started. On a disk mounted with discard, removing them earlier would
-    /// delay the first start by seconds.
+    /// Removes the uploaded archives after the members have started. An upload is synced, so on a disk mounted with
+    /// discard, removing it earlier would delay the first start by seconds.
     pub fn remove_archives_step(&self) -> Option<Step> {
         let lane = |member_host: &ProvisionHost<'a>| {
             member_host.lane(member_host.release(self.release).map(binaries::remove_archive).unwrap_or_default())
         };
-        self.params.source.uses_archive().then(|| self.step("remove_archive", "Remove the archive", lane))
+        (self.params.source == BinarySource::Push).then(|| self.step("remove_archive", "Remove the archive", lane))
     }
 
     /// A lane that runs `guard`, writes the start marker, then runs `work`. Its rollback is skipped if the marker is
@@ -122,38 +121,38 @@ impl<'a> Provision<'a> {
         Lane { undo_unless: Some(not_started), ..member_host.lane(guard.then(marker).then(work)) }
     }
 
+    /// `None` if the requested version was already installed. Neither a step nor its rollback changes it then.
+    fn release_to_install(&self, member_host: &ProvisionHost<'_>) -> Option<&binaries::Release> {
+        let is_installed = member_host.etcd()?.binary_version == Some(self.params.version);
+        member_host.release(self.release).filter(|_| !is_installed)
+    }
+
     fn archive_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
-        let work = match member_host.release(self.release) {
-            Some(release) if self.params.source == BinarySource::Push => binaries::push(release),
-            Some(release) => binaries::download(release),
+        let dir = &member_host.footprint.bin_dir;
+        let work = match self.release_to_install(member_host) {
+            Some(release) if self.params.source == BinarySource::Push => {
+                binaries::push(release).then(binaries::unpack(release, dir))
+            }
+            // The archive is gone before the step's sync, so it is never written to the disk.
+            Some(release) => {
+                binaries::download(release).then(binaries::unpack(release, dir)).then(binaries::remove_archive(release))
+            }
             None => ReversibleActions::default(),
         };
-        Lane {
-            unless: Some(binaries::is_installed(self.params.version, &member_host.footprint.bin_dir)),
-            ..member_host.lane(work)
-        }
+        Lane { unless: Some(binaries::is_installed(self.params.version, dir)), ..member_host.lane(work) }
     }
 
     fn binaries_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
-        let version = self.params.version;
-        let already_installed = member_host.etcd().is_some_and(|e| e.binary_version == Some(version));
-        let work = match (member_host.release(self.release), member_host.facts) {
-            // The requested version was already installed, so neither the step nor its rollback changes it.
-            (Some(_), Some(_)) if already_installed => ReversibleActions::default(),
-            (Some(release), Some(facts)) => {
+        let dir = &member_host.footprint.bin_dir;
+        let work = match (self.release_to_install(member_host), member_host.facts) {
+            (Some(_), Some(facts)) => {
                 let present: Vec<String> = facts.etcd.binaries.iter().map(|(name, _)| name.clone()).collect();
-                binaries::install(
-                    release,
-                    &member_host.footprint.bin_dir,
-                    &present,
-                    facts.selinux != "absent",
-                    &self.params.token,
-                )
+                binaries::install(dir, &present, facts.selinux != "absent", &self.params.token)
             }
             _ => ReversibleActions::default(),
         };
         let lane = self.guarded_lane(member_host, "install_binaries", member_host.no_other_etcd_guard(), work);
-        Lane { unless: Some(binaries::is_installed(version, &member_host.footprint.bin_dir)), ..lane }
+        Lane { unless: Some(binaries::is_installed(self.params.version, dir)), ..lane }
     }
 
     fn packages_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {

@@ -12,10 +12,10 @@ pub use quorate_domain::operations::install::BIN_DIR;
 /// The binaries of a release, `etcd` last.
 pub const BINARY_NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 
-/// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. This is a single script, because each command costs an SSH round
-/// trip.
-const RENAME_SCRIPT: &str = r#"set -e; chown root:root "$@"; chmod 0755 "$@"; sync "$@"
-for new; do name=${new##*/.}; mv --no-target-directory "$new" "${new%/*}/${name%.quorate-new}"; done"#;
+/// Renames each `DIR/.NAME.quorate-new` to `DIR/NAME`. An interrupted attempt may have renamed all but the last.
+const RENAME_SCRIPT: &str = r#"set -e; for new; do name=${new##*/.}; name=${name%.quorate-new}
+[ -e "$new" ] || [ "$name" = etcd ] || continue
+chown root:root "$new"; sync "$new"; mv --no-target-directory "$new" "${new%/*}/$name"; done"#;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
@@ -97,15 +97,9 @@ fn transfer_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActio
     }
 }
 
-/// Unpacks the archive and installs the binaries in `dir` as root:root 0755. `existing_binaries` names the binaries
-/// that exist already.
-pub fn install(
-    release: &Release,
-    dir: &str,
-    existing_binaries: &[String],
-    selinux: bool,
-    token: &str,
-) -> ReversibleActions {
+/// Installs the binaries that [`unpack`] left in `dir` as root:root 0755. `existing_binaries` names the binaries that
+/// exist already. After a power failure, each is intact in either the old or the new version.
+pub fn install(dir: &str, existing_binaries: &[String], selinux: bool, token: &str) -> ReversibleActions {
     let mut actions = ReversibleActions::default();
     for name in BINARY_NAMES {
         let path = format!("{dir}/{name}");
@@ -115,7 +109,8 @@ pub fn install(
             ReversibleActions { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", &path]).into()] }
         });
     }
-    actions = actions.then(unpack(release, dir));
+    let rename = ["/bin/sh", "-c", RENAME_SCRIPT, "sh"].map(str::to_owned).into_iter().chain(unpacked_paths(dir));
+    actions = actions.then(ReversibleActions::run(Run::new(rename).with_timeout(120)));
     if selinux {
         // Reset the SELinux labels. A moved or unpacked file keeps its old label, which often causes denials.
         actions = actions.then(ReversibleActions::run(Run::new(
@@ -125,7 +120,6 @@ pub fn install(
     actions
 }
 
-/// Removes the archive. This is separate from `install`, which a retry skips once the binaries are in place.
 pub fn remove_archive(release: &Release) -> ReversibleActions {
     ReversibleActions::run(Run::new(["rm", "-f", &release.archive()]))
 }
@@ -136,18 +130,17 @@ pub(super) fn extract(source: &str, prefix: &str, suffix: &str) -> Run {
     Run::new(["/bin/sh", "-c", SCRIPT, "extract", source, prefix, suffix]).with_timeout(120)
 }
 
-/// Unpacks the binaries under temporary names, syncs them and renames them. After a power failure, each is intact in
-/// either the old or the new version.
-fn unpack(release: &Release, dir: &str) -> ReversibleActions {
-    let temp_path = |name: &str| format!("{dir}/.{name}.quorate-new");
-    let extract = extract(&release.archive(), &format!("{dir}/."), ".quorate-new");
-    let files = BINARY_NAMES.map(temp_path);
-    let rename = ["/bin/sh", "-c", RENAME_SCRIPT, "sh"].map(str::to_owned).into_iter().chain(files.clone());
-    let remove = ["rm", "-f"].map(str::to_owned).into_iter().chain(files);
+/// Unpacks the binaries into `dir` under temporary names.
+pub fn unpack(release: &Release, dir: &str) -> ReversibleActions {
+    let remove = ["rm", "-f"].map(str::to_owned).into_iter().chain(unpacked_paths(dir));
     ReversibleActions {
-        actions: vec![extract.into(), Run::new(rename).with_timeout(120).into()],
+        actions: vec![extract(&release.archive(), &format!("{dir}/."), ".quorate-new").into()],
         undo: vec![Run::new(remove).with_timeout(120).into()],
     }
+}
+
+fn unpacked_paths(dir: &str) -> [String; 3] {
+    BINARY_NAMES.map(|name| format!("{dir}/.{name}.quorate-new"))
 }
 
 #[cfg(test)]
@@ -170,10 +163,23 @@ mod tests {
 
     #[test]
     fn rollback_restores_existing_binaries_and_removes_added_binaries() {
-        let work = install(&release(), BIN_DIR, &["etcd".into()], false, "tok");
+        let work = install(BIN_DIR, &["etcd".into()], false, "tok");
         let undo = format!("{:?}", work.undo);
         assert!(undo.contains("usr%bin%etcd") && undo.contains("\"rm\", \"-f\", \"/usr/bin/etcdctl\""), "{undo}");
         let actions = format!("{:?}", work.actions);
-        assert!(actions.find("cp").expect("a backup") < actions.find("extract").expect("unpacked"));
+        assert!(actions.find("cp").expect("a backup") < actions.find(".etcd.quorate-new").expect("renamed"));
+    }
+
+    #[test]
+    fn interrupted_rename_continues_but_needs_the_new_etcd() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = unpacked_paths(directory.path().to_str().unwrap());
+        let script = format!("chown() {{ :; }}; {RENAME_SCRIPT}");
+        let rename = || std::process::Command::new("sh").args(["-c", &script, "sh"]).args(&paths).output().unwrap();
+
+        std::fs::write(&paths[2], "new").unwrap();
+        assert!(rename().status.success());
+        assert_eq!(std::fs::read(directory.path().join("etcd")).unwrap(), b"new");
+        assert!(!rename().status.success());
     }
 }

@@ -92,8 +92,9 @@ async fn reinstall_binaries(
         let available = resolved.checks.iter().all(|check| check.verdict != Verdict::Fail);
         if let Some(release) = facts.arch.and_then(|arch| resolved.for_arch(arch)).filter(|_| available) {
             let directory = binary.trim_end_matches("/etcd");
-            let install = binaries::install(release, directory, &facts.tools, facts.selinux, token);
-            return Ok(transfer(release).then(install).then(binaries::remove_archive(release)));
+            let install = binaries::install(directory, &facts.tools, facts.selinux, token);
+            let unpacked = transfer(release).then(binaries::unpack(release, directory));
+            return Ok(unpacked.then(install).then(binaries::remove_archive(release)));
         }
         if let Some(pid) = facts.pid {
             let exists = facts.tools.iter().any(|tool| tool == "etcd");
