@@ -21,7 +21,13 @@ where
 fn suspense_boundary(load_view: ViewLoader) -> AnyView {
     let content = move || {
         let content = load_view();
-        Suspend::new(async move { content.await.unwrap_or_else(|AppError(problem)| problem_page(&problem)) })
+        Suspend::new(async move {
+            // The server first polls this future once to find the resources that it reads, and discards the result.
+            // Without the pause, it would build the whole page for that.
+            #[cfg(feature = "ssr")]
+            leptos::task::tick().await;
+            content.await.unwrap_or_else(|AppError(problem)| problem_page(&problem))
+        })
     };
     view! { <Transition fallback=skeleton>{content}</Transition> }.boxed()
 }
