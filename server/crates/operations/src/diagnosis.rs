@@ -12,6 +12,7 @@ mod stop_check;
 mod trial;
 mod volumes;
 
+use crate::turns::join_hosts;
 pub(crate) use probe::LOG_LINES;
 pub use reading::ReadingRequest;
 pub(crate) use trial::Trials;
@@ -166,7 +167,7 @@ impl Planner {
             let candidates = members.iter_mut().filter(|_| runs_trials);
             let trials: Vec<_> =
                 candidates.map(|member| self.trials.judge(member, &unchanged, trial::Reuse::All)).collect();
-            join_all(trials).await;
+            join_hosts(trials).await;
 
             let checks: Vec<_> = members.iter().map(InspectedMember::may_span_two_processes).collect();
             if !join_all(checks).await.contains(&true) || attempt == MAX_INSPECTIONS {
@@ -179,7 +180,7 @@ impl Planner {
     async fn inspect_once(&self, record: &ClusterRecord, symptoms: &Symptoms) -> Vec<InspectedMember> {
         let inspect =
             |member| Box::pin(self.inspect_with_volumes(record, member, symptoms.down.contains(&member.name)));
-        let hosts = join_all(record.members.iter().map(inspect)).await;
+        let hosts = join_hosts(record.members.iter().map(inspect).collect()).await;
         let running = |host: &HostResult| host.as_ref().ok()?.1.running.clone();
         let version = hosts.iter().filter_map(|host| running(host)?.version).min().unwrap_or(record.version);
         let peers = record.members.iter().zip(&hosts).filter(|(_, host)| running(host).is_some());

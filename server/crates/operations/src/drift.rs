@@ -8,7 +8,7 @@ use crate::membership::{ClusterMember, PlanningContext, initial_cluster};
 use crate::render;
 use crate::steps::accounts;
 use crate::steps::files::Ownership;
-use futures::future::join_all;
+use crate::turns::join_hosts;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::config::{
     self, ConfiguredSetting, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, PendingSettings,
@@ -71,7 +71,8 @@ impl Planner {
 impl DriftInspection {
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, cluster).await?;
-        let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
+        let reads = context.members.iter().map(|member| read_service(planner, &context, member)).collect();
+        let services = join_hosts(reads).await;
         let managed_by_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
         // In an adopted cluster, the recorded quota was only observed, unless an operation has changed it since.
         let sets_quota = !context.record.adopted || planner.clusters.has_changed_quota(cluster).await?;

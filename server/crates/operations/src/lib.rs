@@ -45,6 +45,7 @@ mod shutdowns;
 mod space;
 pub mod steps;
 pub mod survivor;
+pub mod turns;
 mod upgrade_clients;
 mod zones;
 

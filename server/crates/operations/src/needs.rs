@@ -9,8 +9,8 @@ use crate::error::CallError;
 use crate::observe::LOOPBACK;
 use crate::plan::{Lane, Plan};
 use crate::steps::restore::RESTORE_SCRIPT;
+use crate::turns::join_hosts;
 use crate::{durability, restoring, service};
-use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::names::split_url;
@@ -141,7 +141,7 @@ impl Planner {
 
     async fn unmet_needs(&self, by_host: BTreeMap<HostId, Needs>) -> Vec<Check> {
         let checks: Vec<_> = by_host.iter().map(|(id, needs)| self.unmet_need(id, needs)).collect();
-        join_all(checks).await.into_iter().flatten().collect()
+        join_hosts(checks).await.into_iter().flatten().collect()
     }
 
     async fn unmet_need(&self, id: &HostId, needs: &Needs) -> Option<Check> {

@@ -50,6 +50,11 @@ impl Symptoms {
     }
 }
 
+/// Whether all members are healthy and no operation runs.
+pub(super) fn is_at_rest(view: &ClusterView) -> bool {
+    Symptoms::of(view) == Symptoms::default()
+}
+
 #[derive(Default)]
 struct DiagnosisEntry {
     symptoms: Symptoms,

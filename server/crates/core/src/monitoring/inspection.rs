@@ -1,9 +1,9 @@
 //! The checks that are too costly for every poll: free disk space, certificates and drift. They change nothing.
 
 use super::Monitoring;
+use super::diagnosis::is_at_rest;
 use crate::error::{CoreError, chain};
 use crate::pki::PeerProbe;
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use quorate_domain::clusters::zones::critical_zones;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
@@ -11,18 +11,21 @@ use quorate_domain::monitoring::findings::{Disk, Inspection};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::plan::Verdict;
 use quorate_domain::{ClusterId, Timestamp};
+use quorate_operations::turns::{self, join_hosts};
 use quorate_remote::Command;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval of certificate and drift checks. It is long because reading the configuration needs sudo, which hosts
 /// log.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+const DRIFT_TIMEOUT: Duration = Duration::from_secs(60);
+const DISTURBANCE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_CONCURRENT_INSPECTIONS: usize = 8;
 /// The maximum number of clusters inspected per run, which limits its duration when many hosts time out. The clusters
 /// that waited longest come first.
@@ -116,10 +119,29 @@ impl Monitoring {
         operation_ends.retain(|(_, at)| *at <= self.now());
 
         let due = self.inspections().due_clusters(self.live()?.views(), operation_ends);
-        let inspections: Vec<_> =
-            due.into_iter().map(|(view, is_full_inspection)| self.inspect(view, is_full_inspection)).collect();
+        let inspections: Vec<_> = due
+            .into_iter()
+            .map(|(view, is_full_inspection)| self.inspect_routinely(view, is_full_inspection))
+            .collect();
         let results: Vec<_> = stream::iter(inspections).buffer_unordered(MAX_CONCURRENT_INSPECTIONS).collect().await;
         results.into_iter().collect()
+    }
+
+    /// Inspects one host after another. That takes seconds, so a full inspection gives way if an operation starts or a
+    /// member fails meanwhile: it would slow the operation down, and take the changed member for a healthy one.
+    async fn inspect_routinely(&self, view: Arc<ClusterView>, is_full_inspection: bool) -> Result<(), CoreError> {
+        let disturbance = async {
+            while self.clusters.latest_view(&view.id).is_ok_and(|latest| is_at_rest(&latest)) {
+                sleep(DISTURBANCE_POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            result = turns::routine(self.inspect(view.clone(), is_full_inspection)) => result,
+            () = disturbance, if is_full_inspection && is_at_rest(&view) => {
+                self.inspections().requested.insert(view.id.clone(), Instant::now());
+                Ok(())
+            }
+        }
     }
 
     /// Inspects a cluster. A failed check keeps its previous result, because an unreachable member is reported by a
@@ -133,9 +155,8 @@ impl Monitoring {
         result.critical_zones = critical_zones(&view.members, &zones);
         result.zones = zones.into_iter().collect();
 
-        let hosts =
-            join_all(record.members.iter().map(|member| timeout(CHECK_TIMEOUT, self.host_figures(member)))).await;
-        let (figures, peers): (Vec<_>, Vec<_>) = hosts.into_iter().map(|host| host.ok().flatten().unzip()).unzip();
+        let hosts = join_hosts(record.members.iter().map(|member| self.host_figures(member)).collect()).await;
+        let (figures, peers): (Vec<_>, Vec<_>) = hosts.into_iter().map(Option::unzip).unzip();
         self.find_clone(&record, &view, peers, &mut result, is_full_inspection).await?;
 
         let (disks, accepted): (Vec<_>, Vec<_>) = figures.into_iter().map(Option::unzip).unzip();
@@ -184,7 +205,8 @@ impl Monitoring {
         let peer_port = split_url(&member.peer_url).map_or(0, |(_, port)| port).to_string();
         let command =
             Command::script(include_str!("host_figures.sh"), &[&member.data_dir, &peer_port]).deadline(CHECK_TIMEOUT);
-        let output = self.hosts.connected(host).await.ok()?.run(command).await.ok()?;
+        let read = async { self.hosts.connected(host).await.ok()?.run(command).await.ok() };
+        let output = timeout(CHECK_TIMEOUT, read).await.ok()??;
 
         let numbers: Vec<u64> = output.text().split_whitespace().filter_map(|word| word.parse().ok()).collect();
         let [accepted, size, free] = numbers[..] else { return None };
@@ -207,7 +229,7 @@ impl Monitoring {
             }
         }
         let reading = Box::pin(self.operations.engine()?.configurations(&record.id));
-        if let Ok(Ok(members)) = timeout(CHECK_TIMEOUT * 3, reading).await {
+        if let Ok(Ok(members)) = timeout(DRIFT_TIMEOUT, reading).await {
             result.repairable = members.iter().flat_map(|member| &member.drift).any(|drift| drift.repairable);
             let drifted = members.into_iter().filter(|member| !member.drift.is_empty());
             result.drift = drifted

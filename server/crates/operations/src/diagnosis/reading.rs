@@ -9,7 +9,7 @@ use super::{InspectedHost, InspectedMember, REQUEST_TIMEOUT, log_lines};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::service;
-use futures::future::join_all;
+use crate::turns::join_hosts;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberRole};
 use quorate_domain::monitoring::changes::{
@@ -74,7 +74,7 @@ impl Planner {
         let redactor = Redactor(request.fingerprint);
         let readings: Vec<_> = members.iter().map(|member| self.reading(record, member, request)).collect();
         let (readings, auth) =
-            tokio::join!(join_all(readings), timeout(REQUEST_TIMEOUT, self.auth_status(record, view)));
+            tokio::join!(join_hosts(readings), timeout(REQUEST_TIMEOUT, self.auth_status(record, view)));
 
         let member_list = view.members.iter().map(|member| {
             let role = if member.role == MemberRole::Voter { "voter" } else { "learner" };

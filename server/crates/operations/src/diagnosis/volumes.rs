@@ -8,7 +8,7 @@ use crate::error::{CallError, PlanError};
 use crate::plan::{Plan, StepRole};
 use crate::restoring::settings;
 use crate::service;
-use futures::future::join_all;
+use crate::turns::join_hosts;
 use quorate_domain::clusters::baseline::{Baseline, Moment, Volume, VolumeChange};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::monitoring::diagnosis::Data;
@@ -68,7 +68,7 @@ impl Planner {
             }
         }
 
-        for error in join_all(updates).await.into_iter().filter_map(Result::err) {
+        for error in join_hosts(updates).await.into_iter().filter_map(Result::err) {
             tracing::warn!(cluster = record.name, %error, "cannot record a member's file systems");
         }
     }

@@ -10,6 +10,7 @@ use crate::observe::Observation;
 use crate::plan::Plan;
 use crate::provision::login;
 use crate::service::{self, Service};
+use crate::turns::join_hosts;
 use futures::future::join_all;
 use quorate_domain::clusters::quorum::{MemberState, MembershipChange, Roster};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url};
@@ -128,11 +129,11 @@ impl PlanningContext {
         );
         let hosts = join_all(record.members.iter().map(|member| planner.host_of(member))).await;
         let hosts = hosts.into_iter().collect::<Result<Vec<_>, StoreError>>()?;
-        let mut members = join_all(list.members.iter().zip(&roster.members).map(|(listed, state)| {
+        let inspections = list.members.iter().zip(&roster.members).map(|(listed, state)| {
             let (record, host) = find_record(&record, &hosts, listed).unzip();
             inspect_member(planner, listed.clone(), state.clone(), record.cloned(), host.flatten().cloned())
-        }))
-        .await;
+        });
+        let mut members = join_hosts(inspections.collect()).await;
         members.sort_by_key(ClusterMember::name);
 
         let is_listed = |m: &ClusterMemberRecord| members.iter().any(|s| s.record.as_ref().is_some_and(|r| r == m));
