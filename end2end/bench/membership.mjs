@@ -2,6 +2,7 @@
 // gap that a client sees which writes every 20 ms through the members that stay.
 
 import { spawnSync } from "node:child_process";
+import { setTimeout as pause } from "node:timers/promises";
 import { median, report, withConsole } from "../lib/bench.mjs";
 import { TOP } from "../lib/console.mjs";
 import { MIRROR, addressOf, lab } from "../lib/lab.mjs";
@@ -33,7 +34,7 @@ function script(sync, name, ...args) {
   return (performance.now() - begun) / 1000;
 }
 
-const ours = { add: [], remove: [], restart: [], lead: [] }, hand = { add: [], remove: [], restart: [] };
+const ours = { add: [], remove: [], removeAtRest: [], restart: [], lead: [] }, hand = { add: [], remove: [], restart: [] };
 const synced = { add: [], remove: [], restart: [] };
 lab(["up", ALL.length]);
 for (let round = 1; round <= ROUNDS; round += 1) {
@@ -48,6 +49,12 @@ for (let round = 1; round <= ROUNDS; round += 1) {
     view = await api.healthy("bench", 3);
     ours.lead.push(await byConsole(api, "move_leader", { cluster: id }));
     ours.restart.push(await byConsole(api, "rolling_restart", { cluster: id }));
+
+    // An inspection of the hosts follows each operation. The first removal coincides with it, and this one does not.
+    await api.run("add_member", { cluster: id, members: [{ host: hosts[3].id }], download_url: MIRROR });
+    view = await api.healthy("bench", 4);
+    await pause(15_000);
+    ours.removeAtRest.push(await byConsole(api, "remove_member", { cluster: id, member: member(NEW) }));
   });
   for (const [sync, times] of [["", hand], ["1", synced]]) {
     lab(["wipe", ...ALL]);
@@ -70,6 +77,7 @@ report("membership", [
   speed("add a member", "add", 1.5, synced),
   speed("remove a follower", "remove", 0.35),
   speed("remove a follower", "remove", 0.35, synced),
+  speed("remove a follower at rest", "removeAtRest", 0.35),
   speed("rolling restart of 3", "restart", 0.7),
   gap("longest write gap: add", "add", 200),
   gap("longest write gap: remove a follower", "remove", 200),

@@ -5,6 +5,7 @@ import { Agent, request } from "node:http";
 import { median, quantile, report, withConsole } from "../lib/bench.mjs";
 import { TOP, sessionCookie, startConsole } from "../lib/console.mjs";
 import { lab } from "../lib/lab.mjs";
+import { cpuSeconds } from "../lib/process.mjs";
 
 const NUMBERS = [1, 2, 3, 4, 5, 6, 7, 8, 9];
 const RATE = 50, SECONDS = 20;
@@ -63,7 +64,12 @@ const rows = await withConsole(NUMBERS, async ({ server, api, login, hosts, data
   const cookie = await sessionCookie(server.url, login.name, login.password);
   const url = `${server.url}/clusters/${view.id}`;
   await firstByte(url, cookie);
+  // The first inspection of the hosts follows the install, and the next one comes a minute later.
+  const inspected = await load(url, cookie);
+  await pause(5000);
+  const cpuBefore = cpuSeconds(server.child.pid);
   const times = await load(url, cookie);
+  const cpu = cpuSeconds(server.child.pid) - cpuBefore;
   await pause(15_000); // idle means: nobody watched for a while
   const memory = rss(server.child.pid);
   const wasm = { login: await firstLoad(`${server.url}/login`, ""), clusters: await firstLoad(`${server.url}/`, cookie) };
@@ -73,6 +79,9 @@ const rows = await withConsole(NUMBERS, async ({ server, api, login, hosts, data
   return [
     { name: "overview TTFB p95, 9 members", unit: "ms", value: quantile(times, 0.95), goal: 20, samples: times.length },
     { name: "overview TTFB median", unit: "ms", value: median(times), samples: times.length },
+    { name: "overview TTFB p95 during an inspection", unit: "ms", value: quantile(inspected, 0.95), goal: 20, samples: inspected.length },
+    { name: "overview TTFB maximum during an inspection", unit: "ms", value: Math.max(...inspected), samples: inspected.length },
+    { name: "the console's CPU time per overview", unit: "ms", value: (1000 * cpu) / times.length, goal: 4, samples: times.length },
     { name: "wasm, brotli: /login", unit: "KB", value: wasm.login, goal: 500 },
     { name: "wasm, brotli: clusters", unit: "KB", value: wasm.clusters, goal: 500 },
     { name: "wasm, brotli: all pages", unit: "KB", value: packed(readdirSync(PKG).filter((file) => file.endsWith(".wasm"))) },
