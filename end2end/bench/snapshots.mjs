@@ -147,8 +147,7 @@ async function saving({ api, etcd, dataDir, id, pid, idle, first }) {
     console.log(`snapshots: round ${round} of ${ROUNDS}: ${size.toFixed(0)} MiB, console ${ours.at(-1).toFixed(2)} s, etcdctl ${theirs.at(-1).toFixed(2)} s, ${grew.at(-1).toFixed(0)} MiB more memory`);
   }
   return [
-    // A throughput of at least 0.95 is a time of at most 1 / 0.95.
-    { name: `snapshot of ${size.toFixed(0)} MiB`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "etcdctl snapshot save", baseline: median(theirs), ratio_goal: 1 / 0.95 },
+    { name: `snapshot of ${size.toFixed(0)} MiB`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "etcdctl snapshot save", baseline: median(theirs), ratio_goal: 0.9 },
     ...memory("snapshot", idle, peaks, grew),
     { name: "snapshot verification (low priority)", unit: "s", value: median(checks), samples: ROUNDS },
   ];
@@ -230,7 +229,7 @@ async function restoring() {
     console.log(`snapshots: restore ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s until verified, script ${hand.at(-1).toFixed(2)} s`);
   }
   return [
-    { name: `restore of ${RESTORE_MB} MiB until verified`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "shell script", baseline: median(hand), ratio_goal: 1.0 },
+    { name: `restore of ${RESTORE_MB} MiB until verified`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "shell script", baseline: median(hand), ratio_goal: 0.85 },
     { name: "restore until open to clients", unit: "s", value: median(whole), samples: ROUNDS },
   ];
 }
