@@ -9,9 +9,10 @@ impl LabCluster {
         Self::install(env, members, params).await
     }
 
-    /// Overwrites one key until the database uses 80% of its quota, and waits for a finding that offers `fix`.
+    /// Overwrites one key until the database uses 90% of its quota, and waits for a finding that offers `fix`.
+    /// A member that replays these writes commits less often and needs up to a tenth less, which is still over 80%.
     async fn fill_with_history(&self, fix: &str) -> Value {
-        let fill = r#"set -e; until [ $(etcdctl endpoint status -w fields | sed -n 's/^"DBSize" : //p') -gt 13400000 ]; do
+        let fill = r#"set -e; until [ $(etcdctl endpoint status -w fields | sed -n 's/^"DBSize" : //p') -gt 15100000 ]; do
             head -c 250000 /dev/zero | tr '\0' x | etcdctl put /state; done"#;
         self.exec(0, fill).await;
         self.wait_for_finding(|f| f["code"] == "quota_usage" && f["cause"] == "quota" && f["fix"] == fix).await
