@@ -313,6 +313,8 @@ async fn soak_member_that_restarts_during_every_inspection_has_no_port_conflict(
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_start_timeout_that_interrupts_catching_up_is_named_and_removed() {
     let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    // The finding compares the member with its last healthy inspection.
+    cluster.diagnose().await;
     let leader = cluster.leader_index().await;
     let slow = (leader + 1) % 3;
     cluster.run_script(slow, "systemctl stop etcd; drop_in TimeoutStartSec=15").await;
