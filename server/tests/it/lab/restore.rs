@@ -1,6 +1,7 @@
 //! In-place restore through a real console: two concurrent starts, and a crash in every step. The lab tests of the
 //! `operations` crate verify the restored data in detail.
 
+use super::TIMEOUT;
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use quorate_testkit::app::text;
@@ -76,4 +77,24 @@ async fn restore_starts_only_once_and_survives_sigkill_in_every_step() {
 
     super::cleanup::delete_old_member_data(&cluster.env).await;
     assert_eq!(cluster.exec(0, "ls -A /var/lib/etcd").await, "member\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resumed_restore_waits_for_a_member_that_starts_after_the_console() {
+    let mut cluster = LabCluster::with_hosts(1, 1).await;
+    let params = cluster.prepare_restore().await;
+    let start = start_request_body("restore_in_place", &cluster.plan("restore_in_place", params).await);
+
+    // The console aborts before it saves the current data.
+    cluster.env.app.restart_with_abort(1).await;
+    cluster.env.post_allowing_crash("/operations", &start).await;
+    cluster.env.app.wait_for_exit(TIMEOUT).await;
+    cluster.exec(0, "systemctl stop etcd").await;
+    cluster.env.app.launch_without_abort().await;
+    cluster.exec(0, "sleep 3; systemctl start etcd").await;
+
+    let operation = text(&cluster.env.app.get("/operations").await[0]["id"]);
+    cluster.env.app.wait_and_assert_state(&operation, "waiting").await;
+    cluster.env.app.finish_with_action(&operation, "proceed").await;
+    cluster.assert_restored().await;
 }

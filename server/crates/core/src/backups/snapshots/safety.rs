@@ -2,6 +2,7 @@
 //! restore, so the snapshot then goes to other storage.
 
 use super::locked;
+use super::member::reachable_member_by_name;
 use super::stream::SnapshotFailure;
 use super::take::{SnapshotRequest, SnapshotStartError};
 use crate::audit::AuditDraft;
@@ -10,9 +11,10 @@ use crate::error::CoreError;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState, StoragePurpose};
 use quorate_domain::{ClusterId, OperationId, Problem, SnapshotId};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MEMBER_WAIT: Duration = Duration::from_secs(30);
 const STORAGE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 enum Outcome {
@@ -55,6 +57,7 @@ impl Backups {
                 return Ok((saved, storage));
             }
 
+            self.wait_for_member(cluster, member).await?;
             let vault = match postponed.take() {
                 Some(vault) => vault,
                 None => destinations.next_available().await?,
@@ -89,6 +92,17 @@ impl Backups {
                 }
             }
         }
+    }
+
+    /// After a power cut, the operation resumes before the member has started or has been polled. If the member stays
+    /// unreachable, the start of the snapshot reports why.
+    async fn wait_for_member(&self, cluster: &ClusterId, member: &str) -> Result<(), CoreError> {
+        if let Some(mut views) = self.clusters.live()?.watch_view(cluster) {
+            let response =
+                views.wait_for(|view| view.as_ref().is_some_and(|view| reachable_member_by_name(view, member).is_ok()));
+            let _ = timeout(MEMBER_WAIT, response).await;
+        }
+        Ok(())
     }
 
     /// Waits for a snapshot to end. Abandons it if it makes no progress while its storage does not respond.
