@@ -202,7 +202,7 @@ test("a waiting restore is opened with primary buttons @phone @soak", async ({ p
 
   await logIn(page, server.logins.admin);
   await live(page);
-  await followFromList(page, "has shut out all clients");
+  await followFromList(page, "All clients are shut out");
   await expect(banner(page)).toContainText(/Closed to clients for \d+ (s|min)/);
   await expect(page.locator(".cluster-health")).toHaveText("Closed for restore");
   await expect(page.getByRole("main").locator(".icon-busy")).toHaveCount(0);
@@ -218,7 +218,9 @@ test("two dead hosts lead to three healthy voters and a new snapshot @phone @soa
   expectedTrouble.push(...refusal(422, "/rpc/patroni"));
   server.standing = undefined;
   const [survivor, ...lost] = cluster.hosts;
-  const countWords = async () => (await page.getByRole("main").innerText()).match(/\S*\w\S*/g)!.length;
+  const wordsIn = async (element: Locator) => (await element.innerText()).match(/\S*\w\S*/g)!.length;
+  // The cluster's name and health stay above the form and the plan, and belong to neither.
+  const countWords = async () => (await wordsIn(page.getByRole("main"))) - (await wordsIn(page.locator(".cluster-context")));
   onHost(survivor.number, "etcdctl put survivor-key kept");
   await labAsync(["kill", ...lost.map((host) => host.number)]);
 
