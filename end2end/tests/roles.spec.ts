@@ -51,7 +51,8 @@ test("an operator sees the next step, the role that it needs and whom to ask @so
   const expectDenied = async (label: string | RegExp) => {
     const denied = page.locator(".denied", { hasText: label });
     await expect(denied.getByRole("button", { name: label })).toBeDisabled({ timeout: 90_000 });
-    await expect(denied).toContainText("Requires the admin role. Ask e2e-admin.");
+    // Other tests add admins to this console.
+    await expect(denied).toContainText(/Requires the admin role\. Ask (\S+ or )*e2e-admin( or \S+)*\.$/);
   };
   const snapshot = await takeSnapshot(server.api, cluster.id);
   await logIn(page, server.logins.operator);
