@@ -219,7 +219,7 @@ test("after the checklist, a second cluster and its restore store only encrypted
   await takeSnapshots(page, await installCluster(page, "billing", second), 1);
   await expect(region(page, "Schedules")).toContainText(s3.bucket);
   await expect(page.getByText("only on the console's disk")).toHaveCount(0);
-  await region(page, "Snapshots").getByRole("link", { name: "-billing-etcd-backup" }).click();
+  await region(page, "Snapshots").getByRole("link", { name: "-billing-etcd-backup" }).first().click();
   await restore(page, "billing");
 
   const snapshots: { name: string; origin: { from: string } }[] = await new Api(server.url, createToken(server.dataDir, "check", "admin")).list("/snapshots");
