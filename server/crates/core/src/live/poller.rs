@@ -485,7 +485,7 @@ impl Poller {
             .iter_mut()
             .map(|l| PolledMember { config: l.member.config.clone(), probe: l.member.probe.take() })
             .collect();
-        if cluster_id_changed(&members, self.list.cluster_id) {
+        if identities_changed(&members, self.list.cluster_id) {
             // The members have responded, and following them takes more polls.
             self.unreachable_views = 0;
             self.list = MemberListState { stale: true, ..MemberListState::default() };
@@ -606,19 +606,25 @@ fn matches_member_list(
 /// A leader with quorum has every entry of its predecessors, so a lower index means that the cluster was restored
 /// manually. With the same token and members, it keeps its cluster ID, but its index starts over.
 fn min_applied_index(applied: u64, view: &ClusterView) -> u64 {
-    let is_reachable_leader = |m: &&MemberView| Some(m.id) == view.leader && m.reachability == Reachability::Answering;
-    let leader = view.members.iter().find(is_reachable_leader).filter(|_| view.tolerance.has_quorum());
-    leader.and_then(|m| m.status.as_ref()).map_or(applied, |status| applied.min(status.raft_applied.0))
+    // A member that had joined later has another ID afterwards. If it leads, its followers stand in for it.
+    let is_leader_unknown = view.leader.is_some_and(|leader| view.members.iter().all(|m| m.id != leader));
+    let is_source =
+        |m: &&MemberView| m.reachability == Reachability::Answering && (is_leader_unknown || Some(m.id) == view.leader);
+    let indexes = view.members.iter().filter(is_source).filter_map(|m| Some(m.status.as_ref()?.raft_applied.0));
+    indexes.max().filter(|_| view.tolerance.has_quorum()).map_or(applied, |index| applied.min(index))
 }
 
-/// Whether a majority of voters report the same new cluster ID, as they do after a restore. Until the new member list
-/// is adopted, the members' own IDs are trusted again.
-fn cluster_id_changed(members: &[PolledMember], cluster_id: Option<u64>) -> bool {
+/// Whether a majority of voters report new IDs in the same cluster, as they do after a restore. The cluster ID can stay
+/// the same. Until the new member list is adopted, the members' own IDs are trusted again.
+fn identities_changed(members: &[PolledMember], cluster_id: Option<u64>) -> bool {
     let Some(known_id) = cluster_id else { return false };
     let voters: Vec<&PolledMember> = members.iter().filter(|s| s.config.role == MemberRole::Voter).collect();
     let replies = voters.iter().filter_map(|member| member.probe.as_ref()?.outcome.as_ref().ok());
     // Members that were each restored alone with etcd's defaults have the same cluster ID, but also the same member ID.
     let identities: std::collections::BTreeSet<_> = replies.map(|reply| (reply.cluster_id, reply.member_id)).collect();
-    let new_ids: Vec<u64> = identities.iter().map(|(id, _)| *id).filter(|&id| id != known_id && id != 0).collect();
+    let is_new = |(cluster, member): &(u64, MemberId)| {
+        *cluster != 0 && (*cluster != known_id || members.iter().all(|known| known.config.id != *member))
+    };
+    let new_ids: Vec<u64> = identities.into_iter().filter(is_new).map(|(cluster, _)| cluster).collect();
     new_ids.iter().any(|id| new_ids.iter().filter(|o| *o == id).count() * 2 > voters.len())
 }

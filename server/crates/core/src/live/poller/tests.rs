@@ -56,13 +56,28 @@ fn new_cluster_id_is_accepted_from_a_majority_of_voters() {
         };
         fixture.members.iter().zip(ids).map(polled).collect()
     };
-    assert!(cluster_id_changed(&members(&[Some(7), Some(7), None]), Some(ETCD_CLUSTER_ID)));
-    assert!(!cluster_id_changed(&members(&[Some(7), Some(8), None]), Some(ETCD_CLUSTER_ID)));
-    assert!(!cluster_id_changed(
+    assert!(identities_changed(&members(&[Some(7), Some(7), None]), Some(ETCD_CLUSTER_ID)));
+    assert!(!identities_changed(&members(&[Some(7), Some(8), None]), Some(ETCD_CLUSTER_ID)));
+    assert!(!identities_changed(
         &members(&[Some(7), Some(ETCD_CLUSTER_ID), Some(ETCD_CLUSTER_ID)]),
         Some(ETCD_CLUSTER_ID)
     ));
-    assert!(!cluster_id_changed(&members(&[Some(7), Some(7), None]), None), "no cluster ID is known yet");
+    assert!(!identities_changed(&members(&[Some(7), Some(7), None]), None), "no cluster ID is known yet");
+}
+
+#[test]
+fn new_member_ids_in_the_same_cluster_are_accepted_from_a_majority_of_voters() {
+    for (ids, expected) in [(&[7][..], true), (&[7, 8, 3], true), (&[7, 2, 3], false), (&[7, 7, 3], false)] {
+        let fixture = ViewFixture::new(ids.len().try_into().unwrap());
+        let polled = |(config, id): (&KnownMember, &u64)| {
+            let outcome = Ok(fixture.reply(MemberId(*id), RaftState(5, Some(7))));
+            let probe = StatusProbe { sent_at: Timestamp(0), finished_at: Timestamp(0), outcome };
+            PolledMember { config: config.clone(), probe: Some(probe) }
+        };
+        let members: Vec<_> = fixture.members.iter().zip(ids).map(polled).collect();
+
+        assert_eq!(identities_changed(&members, Some(ETCD_CLUSTER_ID)), expected, "{ids:?}");
+    }
 }
 
 #[test]
@@ -82,6 +97,8 @@ fn member_list_is_accepted_after_a_restore_with_the_same_cluster_id() {
     assert_eq!(min_applied_index(90_000, &one_unreachable), 90_000, "followers may be behind");
     let alone = fixture.step(0, &[follows(5, 1), REFUSED, REFUSED]);
     assert_eq!(min_applied_index(90_000, &alone), 90_000, "the other members may have a new leader");
+    let unknown_leader = fixture.step(0, &[REFUSED, follows(2, 7), follows(2, 7)]);
+    assert!(min_applied_index(90_000, &unknown_leader) < 90_000, "the leader has another ID after the restore");
 }
 
 #[test]
