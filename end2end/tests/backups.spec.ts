@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { etcdBinaries, run } from "../lib/etcd.mjs";
 import { onHost } from "../lib/lab.mjs";
-import { expect, refusal, test } from "./fixtures";
+import { ASK_AN_ADMIN, expect, refusal, test } from "./fixtures";
 import { live, logIn, open, shotsWideAndNarrow } from "./steps";
 
 const region = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
@@ -262,7 +262,7 @@ test("a viewer sees how backups stand and is offered nothing; what the pages hid
   for (const name of ["Take snapshot", "Upload…", "Add a schedule", "Download", "Restore…", "Actions…"]) {
     await expect(page.getByRole("button", { name, exact: true, disabled: false })).toHaveCount(0);
   }
-  await expect(page.locator(".denied", { hasText: "Restore…" })).toContainText("Requires the admin role. Ask e2e-admin.");
+  await expect(page.locator(".denied", { hasText: "Restore…" })).toContainText(ASK_AN_ADMIN);
   await open(page, "/backups");
   await expect(page.getByRole("button", { name: "Add backup storage" })).toHaveCount(0);
   const refused = await page.request.post(`${server.url}/rpc/take_snapshot`, { data: { cluster: cluster.id, vault: null }, headers: { origin: server.url } });

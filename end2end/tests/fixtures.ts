@@ -188,6 +188,9 @@ async function wipe(server: Worker["console"], numbers: number[]): Promise<LabHo
   return numbers.map((number) => ({ number, name: `lab${number}`, address: addressOf(number), target: `ops@${addressOf(number)}:22` }));
 }
 
+/** The note beside a denied button. Some tests add admins to the worker's console. */
+export const ASK_AN_ADMIN = /Requires the admin role\. Ask (\S+ or )*e2e-admin( or \S+)*\.$/;
+
 /** The trouble of a refusal that a journey provokes: the answer, and Chromium's own line about it. */
 export const refusal = (status: number, path: string) => [
   new RegExp(`^answer: ${status} .*${path}`),

@@ -1,5 +1,5 @@
 // Journeys: what viewers, operators and admins see and may do; and how a user comes to be.
-import { expect, refusal, test, ROLES, type Role } from "./fixtures";
+import { ASK_AN_ADMIN, expect, refusal, test, ROLES, type Role } from "./fixtures";
 import { until } from "../lib/console.mjs";
 import { onHost } from "../lib/lab.mjs";
 import { fillLogin, hydrated, logIn, open, reauthenticateIfAsked, shots, shotsWideAndNarrow, takeSnapshot } from "./steps";
@@ -51,8 +51,7 @@ test("an operator sees the next step, the role that it needs and whom to ask @so
   const expectDenied = async (label: string | RegExp) => {
     const denied = page.locator(".denied", { hasText: label });
     await expect(denied.getByRole("button", { name: label })).toBeDisabled({ timeout: 90_000 });
-    // Other tests add admins to this console.
-    await expect(denied).toContainText(/Requires the admin role\. Ask (\S+ or )*e2e-admin( or \S+)*\.$/);
+    await expect(denied).toContainText(ASK_AN_ADMIN);
   };
   const snapshot = await takeSnapshot(server.api, cluster.id);
   await logIn(page, server.logins.operator);
