@@ -307,6 +307,8 @@ test("a packed value is edited as it is stored, and a masked one is revealed whe
 });
 
 test("a long list stays where it is when a key in it is changed or deleted", async ({ page, console: server, cluster }) => {
+  // The cleanup deletes so many keys that the console reports a loss.
+  server.standing = undefined;
   const name = (n: number) => `/long/${String(n).padStart(4, "0")}`;
   // etcd takes 128 changes at once.
   onHost(cluster.hosts[0].number, `for of in $(seq 100 111); do
