@@ -222,7 +222,10 @@ test("after the checklist, a second cluster and its restore store only encrypted
   await region(page, "Snapshots").getByRole("link", { name: "-billing-etcd-backup" }).first().click();
   await restore(page, "billing");
 
-  const snapshots: { name: string; origin: { from: string } }[] = await new Api(server.url, createToken(server.dataDir, "check", "admin")).list("/snapshots");
+  // The first cluster takes its first snapshot before the checklist adds the bucket.
+  const isEarlier = (name: string) => name.endsWith("-orders-etcd-backup.db");
+  const all: { name: string; origin: { from: string } }[] = await new Api(server.url, createToken(server.dataDir, "check", "admin")).list("/snapshots");
+  const snapshots = all.filter(({ name }) => !isEarlier(name));
   expect(snapshots.map(({ origin }) => origin.from)).toContain("operation");
   const databases = (directory: string) => readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) => /\.db(\.age)?$/.test(name));
   expect(databases(s3.directory)).toEqual(expect.arrayContaining(snapshots.map(({ name }) => name)));
@@ -230,7 +233,7 @@ test("after the checklist, a second cluster and its restore store only encrypted
     expect(readFileSync(`${s3.directory}/${name}`, "latin1").split("\n", 1), name).toEqual(["age-encryption.org/v1"]);
   }
   // The restore and the content checks delete their temporary copies when they end, which can interrupt a listing.
-  await expect(() => expect(databases(server.dataDir)).toEqual(["quorate.db"])).toPass({ timeout: 30_000 });
+  await expect(() => expect(databases(server.dataDir).filter((name) => !isEarlier(name))).toEqual(["quorate.db"])).toPass({ timeout: 30_000 });
 });
 
 test("the recovery sheet brings back a console that runs from the .deb @soak", async ({ page, wipedHosts: [host, member] }) => {
