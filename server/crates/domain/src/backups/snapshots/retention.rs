@@ -124,6 +124,8 @@ mod tests {
         assert_eq!(retained_indexes(KEEP_NONE, &snapshots, now), [15], "the newest snapshot is always kept");
         let max_age_policy = Retention { last: 16, max_age_days: Some(1), ..KEEP_NONE };
         assert_eq!(retained_indexes(max_age_policy, &snapshots, now), [12, 13, 14, 15]);
+        let three_days = Retention { max_age_days: Some(3), ..max_age_policy };
+        assert_eq!(retained_indexes(three_days, &snapshots, now), Vec::from_iter(4..16));
     }
 
     #[test]

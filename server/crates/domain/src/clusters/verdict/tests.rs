@@ -109,6 +109,15 @@ fn responding_member_is_down_from_the_first_poll_without_a_leader() {
 }
 
 #[test]
+fn election_does_not_reset_the_time_since_a_member_is_healthy() {
+    let mut view = judged(&cluster(), 5, &[], &Assessment::default());
+    view.members[1].status.as_mut().unwrap().leader = None;
+
+    let member = &judged(&view, 9, &[], &Assessment::default()).members[1];
+    assert_eq!(member.verdict.healthy_since, Some(Timestamp(5)));
+}
+
+#[test]
 fn divergence_and_maintenance_mark_only_their_own_members() {
     let host = cluster().members[2].host.clone().unwrap();
     let maintenance = Some(HostMaintenance { host, owner: "anna".into(), since: Timestamp(0) });
