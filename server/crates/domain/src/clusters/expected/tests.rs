@@ -62,6 +62,19 @@ fn each_sign_of_another_history_is_enough() {
 }
 
 #[test]
+fn record_changes_only_with_the_keys_and_waits_for_a_needed_census() {
+    let witnesses = vec![Witness { key: Default::default(), create_revision: 5, mod_revision: 5 }];
+    let steady = DataReading { revision: 20, found: witnesses.clone(), ..DataReading::default() };
+    let first = DataReading { census: Some(Census { keys: 1, listed: 1, witnesses }), ..steady.clone() };
+    let known = data::compare(None, &first, Timestamp(0)).0;
+
+    let emptied = DataReading { revision: 1, ..DataReading::default() };
+    for reading in [steady, emptied] {
+        assert_eq!(data::compare(known.as_ref(), &reading, Timestamp(0)), (known.clone(), None));
+    }
+}
+
+#[test]
 fn deletion_counts_from_four_fifths_of_a_hundred_keys() {
     for (keys, deleted, is_lost) in [(100, 80, true), (100, 79, false), (99, 99, false), (5000, 4000, true)] {
         let mut cluster = with_keys(keys);
