@@ -216,6 +216,29 @@ fn lost_tolerance_counts_after_five_minutes_and_until_it_is_repaired() {
 }
 
 #[test]
+fn first_record_counts_a_silent_voter_only_if_it_has_ever_started() {
+    for (client_urls, expected) in [(vec![], None), (vec!["http://m3:2379".into()], Some((0, 1)))] {
+        let mut cluster = Simulation::new(3);
+        cluster.record = Expected::default();
+        cluster.view.members = crate::fixtures::cluster_with_voters(3, 2).members;
+        cluster.view.members[2].client_urls = client_urls;
+        cluster.poll();
+
+        assert_eq!(cluster.stay(1, 5), expected);
+    }
+}
+
+#[test]
+fn steady_tolerance_needs_no_new_record_and_no_timer() {
+    let mut cluster = Simulation::new(3);
+    let first = cluster.record.tolerance.clone().unwrap();
+    cluster.stay(3, 60);
+
+    assert_eq!(first.due_at(), None);
+    assert_eq!(cluster.record.tolerance, Some(first));
+}
+
+#[test]
 fn growth_counts_after_a_day_or_at_once_if_it_is_ours() {
     for (minutes, kind, is_lost) in
         [(1439, Kind::Defragment, false), (1440, Kind::Defragment, true), (0, Kind::AddMember, true)]
