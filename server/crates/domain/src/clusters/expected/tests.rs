@@ -216,6 +216,14 @@ fn lost_tolerance_counts_after_five_minutes_and_until_it_is_repaired() {
 }
 
 #[test]
+fn one_of_three_voters_needs_two_more() {
+    let mut cluster = Simulation::new(3);
+    assert_eq!(cluster.stay(1, 5), Some((0, 1)));
+
+    assert_eq!(cluster.record.losses().tolerance.unwrap().voters_needed(&cluster.view), 2);
+}
+
+#[test]
 fn first_record_counts_a_silent_voter_only_if_it_has_ever_started() {
     for (client_urls, expected) in [(vec![], None), (vec!["http://m3:2379".into()], Some((0, 1)))] {
         let mut cluster = Simulation::new(3);

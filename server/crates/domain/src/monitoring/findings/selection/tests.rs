@@ -129,6 +129,19 @@ fn recovery_is_withheld_while_a_host_is_in_maintenance() {
 }
 
 #[test]
+fn unfinished_restore_hides_only_losses() {
+    let shows = |code, is_restoring| {
+        let cluster = Cluster::new(3, 3);
+        let mut observed = cluster.observed();
+        observed.at_work.is_restoring = is_restoring;
+        !select(vec![finding(code, "", "")], &observed).findings.is_empty()
+    };
+
+    assert!(!shows(Code::DataLost, true));
+    assert!(shows(Code::DataLost, false) && shows(Code::MemberDown, true));
+}
+
+#[test]
 fn start_is_withheld_only_for_the_member_that_has_a_clone() {
     let candidates = vec![
         offer(Code::MemberDown, "m4", Kind::StartMembers),

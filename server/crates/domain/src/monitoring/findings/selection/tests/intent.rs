@@ -33,6 +33,19 @@ fn finding_says_whether_and_when_somebody_stopped_its_member() {
 }
 
 #[test]
+fn stop_is_the_problem_only_if_it_alone_explains_a_members_absence() {
+    let is_restated = |exit, code, cause| {
+        let candidate = Finding { cause: Some(cause), ..finding(code, "m3", "m3 is down.") };
+        Cluster::new(3, 1).inspected("m3", ended(exit)).select(candidate).problem != "m3 is down."
+    };
+
+    assert!(is_restated(STOP, Code::MemberDown, CauseKind::Stopped));
+    assert!(!is_restated(CRASH, Code::MemberDown, CauseKind::Stopped));
+    assert!(!is_restated(STOP, Code::MemberDown, CauseKind::Permissions));
+    assert!(!is_restated(STOP, Code::NoQuorum, CauseKind::Stopped));
+}
+
+#[test]
 fn overdue_lock_says_that_its_member_was_stopped() {
     let cluster = Cluster::new(3, 2).locked(OperationState::Waiting).inspected("m3", ended(STOP)).after(7_200_000);
     let findings = crate::monitoring::findings::evaluate(&cluster.observed()).findings;
@@ -97,6 +110,7 @@ fn active_window_withholds_the_destructive_fixes_and_says_where_to_start_them() 
     for (kind, place) in [
         (Kind::RescueCluster, "Maintenance tab"),
         (Kind::RepairCorruption, "Maintenance tab"),
+        (Kind::RestoreInPlace, "Backups tab"),
         (Kind::ReplaceMember, "member's Actions"),
         (Kind::RemoveMember, "member's Actions"),
     ] {
