@@ -99,6 +99,9 @@ fn unpack(archive: &Path, stem: &str, install_root: &Path, destination: &Path) -
         file.sync_all()?;
         extracted.push(*program);
     }
+    // gzip's checksum follows the last entry.
+    io::copy(&mut tarball.into_inner(), &mut io::sink())?;
+
     if !extracted.contains(&"etcd") || extracted.len() < 2 {
         return Err(io::Error::other("the archive must contain etcd, and either etcdutl or etcdctl"));
     }
@@ -126,6 +129,18 @@ mod tests {
         }
         tar.into_inner().expect("tar").finish().expect("gzip");
         path
+    }
+
+    #[test]
+    fn archive_with_a_wrong_gzip_checksum_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = archive(directory.path(), &[("e/etcd", "1"), ("e/etcdctl", "2")]);
+        let mut bytes = fs::read(&path).unwrap();
+        *bytes.iter_mut().nth_back(7).unwrap() ^= 1;
+        fs::write(&path, bytes).unwrap();
+
+        let error = unpack(&path, "e", directory.path(), &directory.path().join("etcd")).unwrap_err();
+        assert!(error.to_string().contains("checksum"), "{error}");
     }
 
     #[test]

@@ -171,6 +171,32 @@ mod tests {
     }
 
     #[test]
+    fn damaged_archive_is_refused_and_its_headers_are_not_evaluated() {
+        let overwrite =
+            |file: &str, at: &str, text: &str| format!("printf {text} | dd of={file} bs=1 seek={at} conv=notrunc");
+        for (damage, is_intact) in [
+            ("gzip a".to_owned(), true),
+            ("gzip a; truncate -s 300 a.gz".to_owned(), false),
+            (format!("gzip a; {}", overwrite("a.gz", "$(($(stat -c %s a.gz) - 8))", "'crc!'")), false),
+            (format!("{}; gzip a", overwrite("a", "124", "0+")), false),
+            (format!("{}; gzip a", overwrite("a", "100", "0+")), false),
+        ] {
+            for shell in ["sh", "bash"] {
+                let directory = tempfile::tempdir().unwrap();
+                let run = |args: &[String]| {
+                    std::process::Command::new(shell).args(args).current_dir(&directory).output().unwrap()
+                };
+                let pack = format!("set -e; seq 1000 >etcd; chmod 755 etcd; tar cf a etcd; {damage}");
+                assert!(run(&["-c".into(), pack]).status.success());
+
+                let output = run(&extract("a.gz", "new-", "").argv[1..]);
+                let is_reported = String::from_utf8_lossy(&output.stderr).contains("the archive is damaged");
+                assert_eq!((output.status.success(), is_reported), (is_intact, !is_intact), "{damage}: {output:?}");
+            }
+        }
+    }
+
+    #[test]
     fn interrupted_rename_continues_but_needs_the_new_etcd() {
         let directory = tempfile::tempdir().unwrap();
         let paths = unpacked_paths(directory.path().to_str().unwrap());

@@ -4,7 +4,7 @@ set -eu
 source=$1 prefix=$2 suffix=$3
 
 if [ ! -d "$source" ]; then
-  gzip -dc -- "$source" | unpack "$prefix" "$suffix"
+  unpack_gzip "$prefix" "$suffix" <"$source"
   exit
 fi
 

@@ -7,7 +7,7 @@ shift 6
 cd "$scratch"
 exec >log 2>&1 </dev/null
 
-gzip -dc etcd.tar.gz | unpack "$bin/" ''
+unpack_gzip "$bin/" '' <etcd.tar.gz
 rm -f etcd.tar.gz
 
 restorer=$bin/etcdutl
