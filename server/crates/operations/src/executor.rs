@@ -444,7 +444,7 @@ fn check_exit_status(run: &Run, command: String, status: i32, output: &str) -> R
     if status == 0 || run.also_ok.contains(&status) {
         return Ok(());
     }
-    let lines: Vec<&str> = output.lines().collect();
+    let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
     let tail = lines[lines.len().saturating_sub(5)..].join(" / ");
     let output = if tail.is_empty() { "no output".to_owned() } else { tail };
     let stderr = match failure::explain(&run.argv, status, &output) {
@@ -462,7 +462,7 @@ mod tests {
     fn unexpected_exit_status_includes_the_last_output_lines() {
         let run = Run::new(["x"]).allow_status(5);
         assert!(check_exit_status(&run, "x".into(), 5, "").is_ok());
-        let error = check_exit_status(&run, "x".into(), 1, "a\nb").expect_err("fails").to_string();
+        let error = check_exit_status(&run, "x".into(), 1, "a\n\nb").expect_err("fails").to_string();
         assert!(error.contains("status 1") && error.contains("a / b"), "{error}");
     }
 }

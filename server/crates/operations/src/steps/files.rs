@@ -7,7 +7,7 @@ use crate::effect::{Action, Condition, Effect, Run};
 /// instructions, which Debian 12's sha256sum does not.
 const VERIFY_SCRIPT: &str = r#"openssl sha256 -r "$2" 2>/dev/null | grep -q "^$1 " ||
 printf '%s  %s\n' "$1" "$2" | sha256sum --check --strict - ||
-{ rm -f -- "$2"; echo 'checksum mismatch: the file was deleted. Retry; if the mismatch repeats, do not trust its source' >&2; exit 1; }"#;
+{ rm -f -- "$2"; echo "checksum mismatch: $2 was deleted. Retry; if the mismatch repeats, check its source and this host's disk" >&2; exit 1; }"#;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ownership {
