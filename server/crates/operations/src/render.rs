@@ -7,6 +7,7 @@ use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanSte
 use quorate_domain::plural::pluralize;
 use quorate_domain::redaction::RedactedChange;
 use similar::{ChangeTag, TextDiff};
+use std::collections::HashSet;
 
 pub fn plan_view(plan: &Plan) -> PlanView {
     PlanView {
@@ -34,11 +35,15 @@ fn step_view(step: &Step, index: u32) -> PlanStep {
         let views = |lane| select_actions(lane).iter().map(move |action| effect_view(action, lane, forward));
         lanes.flat_map(views).collect::<Vec<_>>()
     };
+    // A host can have several lanes.
+    let mut seen = HashSet::new();
+    let targets = step.lanes.iter().map(|lane| lane.location.name()).filter(|name| seen.insert(*name));
+
     PlanStep {
         index,
         key: step.key.clone(),
         title: step.title.clone(),
-        targets: step.lanes.iter().map(|l| l.location.name().to_owned()).collect(),
+        targets: targets.map(str::to_owned).collect(),
         effects: views_of(|lane| &lane.actions, true),
         undo: views_of(|lane| &lane.undo, false),
         skippable: step.skippable,
@@ -250,6 +255,14 @@ mod tests {
         assert_eq!(view.steps.iter().map(|s| s.effects.len()).sum::<usize>(), plan.effects().count());
         assert_eq!(view.digest, plan.digest());
         assert!(view.runbook.contains("true"));
+    }
+
+    #[test]
+    fn host_with_two_lanes_is_one_target() {
+        let mut step = crate::plan::tests::sample().steps.remove(0);
+        step.lanes = vec![step.lanes[0].clone(); 2];
+
+        assert_eq!(step_view(&step, 0).targets.len(), 1);
     }
 
     #[test]
