@@ -194,7 +194,8 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
         let evidence = format!("A snapshot was due at {}. {}", due.to_utc_text(), describe_last_good_snapshot());
         findings.push(Finding::new(Code::BackupOverdue, Severity::Critical, evidence));
     } else if !health.scheduled {
-        findings.push(Finding::new(Code::NoBackup, Severity::Advice, describe_last_good_snapshot()));
+        let evidence = format!("No snapshots are scheduled. {}", describe_last_good_snapshot());
+        findings.push(Finding::new(Code::NoBackup, Severity::Advice, evidence));
     }
     if health.only_on_console_disk {
         let problem =
