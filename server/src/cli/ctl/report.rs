@@ -41,7 +41,12 @@ pub(super) async fn status(client: &Client, format: Format, cluster: &str) -> Re
     if health.level == HealthLevel::Healthy {
         return Ok(());
     }
-    Err(Failure::new(Status::Unhealthy, format!("Cluster {cluster} is not healthy. Run `quorate ctl findings`.")))
+
+    let advice = match &view.operation {
+        Some(id) => format!("The unfinished operation {id} may be the reason. Run `quorate ctl operation show {id}`"),
+        None => "Run `quorate ctl findings`".to_owned(),
+    };
+    Err(Failure::new(Status::Unhealthy, format!("Cluster {cluster} is not healthy. {advice}.")))
 }
 
 fn member_row(view: &ClusterView, member: &MemberView) -> [String; 7] {

@@ -48,6 +48,8 @@ async fn soak_ctl_member_restart_inventory_and_restore_commands_work_on_a_real_c
     // A restore pauses before it admits clients.
     ctl.run(0, "snapshot save demo").await;
     assert_eq!(ctl.json(4, "restore demo latest --yes").await["state"], "waiting");
+    cluster.env.app.wait_for(&format!("/clusters/{}", cluster.id), |view| view["tolerance"]["healthy"] == 0).await;
+    assert_contains_all(&ctl.run(5, "status demo").await.1, &["The unfinished operation op-"]);
     ctl.run(2, "operation continue demo").await;
     assert_eq!(ctl.json(0, "operation continue demo --yes").await["state"], "done");
 }
