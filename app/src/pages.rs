@@ -109,7 +109,6 @@ pub(crate) fn not_found_error(resource: &str) -> AppError {
 pub(crate) fn NotFound() -> AnyView {
     let problem = not_found_error("page").0;
     view! {
-        <Title text="Not found"/>
         {crate::components::display::problem_page(&problem)}
         <p><a href=crate::routes::FLEET>"View clusters"</a></p>
     }

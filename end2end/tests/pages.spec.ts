@@ -120,3 +120,19 @@ test("a path that is no page says so @smoke", async ({ page, console: server, ex
   await page.getByRole("link", { name: "View clusters" }).click();
   await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
 });
+
+test("a missing object has a page title", async ({ page, console: server, expectedTrouble }) => {
+  expectedTrouble.push(/^(answer: 404|console: .*status of 404)/);
+  await logIn(page, server.logins.viewer);
+  for (const path of ["/clusters/c-nope", "/operations/op-nope", "/hosts/h-nope", "/nope"]) {
+    await open(page, path);
+    await expect(page).toHaveTitle("Not found · Quorate");
+  }
+});
+
+test("a viewer who opens the install wizard learns which role it needs", async ({ page, console: server }) => {
+  await logIn(page, server.logins.viewer);
+  await open(page, "/clusters/install");
+  await expect(page.getByText("Requires the admin role.")).toBeVisible();
+  await expect(page.getByRole("button", { name: "Review the plan" })).toHaveCount(0);
+});

@@ -4,6 +4,7 @@ use super::icon::Icon;
 use crate::data::BoxedView;
 use crate::routes;
 use leptos::prelude::*;
+use leptos_meta::Title;
 use leptos_router::hooks::use_location;
 use quorate_domain::{Problem, ProblemKind};
 
@@ -39,6 +40,7 @@ pub(crate) fn problem_page(problem: &Problem) -> AnyView {
         _ => "Cannot load this page",
     };
     view! {
+        <Title text=heading/>
         <header class="page-head"><h1>{heading}</h1></header>
         {problem_view(problem)}
     }
