@@ -77,7 +77,7 @@ report("membership", [
   speed("add a member", "add", 1.5, synced),
   speed("remove a follower", "remove", 0.35),
   speed("remove a follower", "remove", 0.35, synced),
-  speed("remove a follower at rest", "removeAtRest", 0.35),
+  { ...speed("remove a follower at rest", "remove", 0.35), value: median(ours.removeAtRest.map((one) => one.took)) },
   speed("rolling restart of 3", "restart", 0.7),
   gap("longest write gap: add", "add", 200),
   gap("longest write gap: remove a follower", "remove", 200),
