@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { median, report, withConsole } from "../lib/bench.mjs";
-import { TOP } from "../lib/console.mjs";
+import { TOP, until } from "../lib/console.mjs";
 import { MIRROR, addressOf, lab } from "../lib/lab.mjs";
 import { PUT, longestGap } from "../lib/writer.mjs";
 
@@ -36,6 +36,12 @@ async function fill() {
   await request("compaction", { revision: header.revision, physical: true });
 }
 
+/** Only the member that received the compaction has finished it. The others can still be too busy to pass a plan's checks. */
+async function waitForCompaction(api) {
+  const isCompacted = ({ status }) => Number(status?.db_size) > MIB * 2 ** 20 && Number(status.db_size_in_use) < 0.9 * MIB * 2 ** 20;
+  await until("the compaction on all members", 120, async () => (await api.healthy("bench", MEMBERS.length, 120)).members.every(isCompacted));
+}
+
 function script(name, ...args) {
   const words = [`${TOP}end2end/lab/${name}`, ...args];
   const [program, ...rest] = process.getuid() === 0 ? words : ["sudo", "-n", "env", `LAB_DIR=${process.env.LAB_DIR}`, ...words];
@@ -62,6 +68,7 @@ for (let round = 1; round <= ROUNDS; round += 1) {
     const { id: cluster } = await api.healthy("bench");
     ours.push(await measure(() => api.run("upgrade_cluster", { cluster, version: PATH.at(-1), download_url: MIRROR })));
     await fill();
+    await waitForCompaction(api);
     defragment.push(await measure(() => api.run("defragment", { cluster }, { seconds: 600 })));
   });
   lab(["wipe", ...MEMBERS]);
