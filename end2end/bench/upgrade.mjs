@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { median, report, withConsole } from "../lib/bench.mjs";
-import { TOP, until } from "../lib/console.mjs";
+import { TOP } from "../lib/console.mjs";
 import { MIRROR, addressOf, lab } from "../lib/lab.mjs";
 import { PUT, longestGap } from "../lib/writer.mjs";
 
@@ -20,8 +20,8 @@ const post = (member, path, body, timeout) =>
   fetch(`http://${addressOf(member)}:2379/v3/kv/${path}`, { method: "POST", body, signal: AbortSignal.timeout(timeout) });
 const write = (member) => post(member, "put", PUT, TIMEOUT_MS).then(async (answer) => (await answer.arrayBuffer(), answer.ok), () => false);
 
-async function request(path, body) {
-  const answer = await post(MEMBERS[0], path, JSON.stringify(body), 120_000);
+async function request(path, body, member = MEMBERS[0]) {
+  const answer = await post(member, path, JSON.stringify(body), 120_000);
   if (!answer.ok) throw new Error(`${path}: ${await answer.text()}`);
   return answer.json();
 }
@@ -32,14 +32,13 @@ async function fill() {
   for (let n = 0; n < MIB; n += 1) {
     await Promise.all(["deleted", "kept/a", "kept/b", "kept/c"].map((prefix) => request("put", { key: btoa(`${prefix}/${n}`), value })));
   }
-  const { header } = await request("deleterange", { key: btoa("deleted/"), range_end: btoa("deleted0") });
-  await request("compaction", { revision: header.revision, physical: true });
-}
+  await request("deleterange", { key: btoa("deleted/"), range_end: btoa("deleted0") });
 
-/** Only the member that received the compaction has finished it. The others can still be too busy to pass a plan's checks. */
-async function waitForCompaction(api) {
-  const isCompacted = ({ status }) => Number(status?.db_size) > MIB * 2 ** 20 && Number(status.db_size_in_use) < 0.9 * MIB * 2 ** 20;
-  await until("the compaction on all members", 120, async () => (await api.healthy("bench", MEMBERS.length, 120)).members.every(isCompacted));
+  // Only the member that receives a compaction waits for its end. The others can stall for seconds after the response.
+  for (const member of MEMBERS) {
+    const { header } = await request("put", { key: btoa("compacted") }, member);
+    await request("compaction", { revision: header.revision, physical: true }, member);
+  }
 }
 
 function script(name, ...args) {
@@ -68,7 +67,6 @@ for (let round = 1; round <= ROUNDS; round += 1) {
     const { id: cluster } = await api.healthy("bench");
     ours.push(await measure(() => api.run("upgrade_cluster", { cluster, version: PATH.at(-1), download_url: MIRROR })));
     await fill();
-    await waitForCompaction(api);
     defragment.push(await measure(() => api.run("defragment", { cluster }, { seconds: 600 })));
   });
   lab(["wipe", ...MEMBERS]);
