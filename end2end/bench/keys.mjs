@@ -73,6 +73,13 @@ async function fresh(site, use) {
   }
 }
 
+/** The console lists all keys of a new cluster. If it stopped before that ended, it would list them again during each baseline. */
+function hasListedKeys(dataDir) {
+  const query = "SELECT count(*) FROM expected_states WHERE json_extract(expected, '$.data.listed') > 0";
+  const program = "import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchone())";
+  return Number(run("python3", ["-c", program, `${dataDir}/quorate.db`, query])) > 0;
+}
+
 async function adopted(etcd, size, use) {
   const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
   const login = { name: "bench", password: newPassword() };
@@ -80,7 +87,12 @@ async function adopted(etcd, size, use) {
   const token = createToken(dataDir, "bench", "admin");
   try {
     const server = await startConsole({ dataDir, log: "ignore" });
-    await new Api(server.url, token).run("adopt_cluster", { name: "bench", endpoint: etcd.client }).finally(() => server.stop());
+    try {
+      await new Api(server.url, token).run("adopt_cluster", { name: "bench", endpoint: etcd.client });
+      await until("the first listing of the keys", 120, () => hasListedKeys(dataDir), 1000);
+    } finally {
+      await server.stop();
+    }
     return await use({ dataDir, token, login, size });
   } finally {
     rmSync(dataDir, { recursive: true, force: true });
@@ -252,9 +264,9 @@ async function measure(count, home) {
   try {
     const seeded = await tool("seed", etcd.client, count);
     console.log(`keys: ${label(count)} written in ${seeded.seconds.toFixed(1)} s`);
+    // Nobody has listed these keys yet, so etcd's memory is what writing them took.
+    const etcdRss = memory(etcd.pid);
     return await adopted(etcd, 1, async (site) => {
-      // First of all: nobody has listed these keys before, so that etcd's memory is what writing them took.
-      const etcdRss = memory(etcd.pid);
       const builds = [await fresh(site, (console_) => built(console_, count))];
       const etcdAfter = memory(etcd.pid);
       const { ours, theirs } = await withoutIndex(site, etcd, home);
