@@ -19,7 +19,8 @@ const DEADLINE: Duration = Duration::from_secs(15);
 const BLOCKING_DROP_INS: [&str; 3] = ["quorate-hold.conf", "quorate-disabled.conf", FENCE_DROP_IN];
 
 /// Prints configuration files as NUL-terminated fields, five for each file. `$1` is the mode: `unit`, `pattern` or
-/// `paths`. In `unit` mode, six fields about the host come first.
+/// `paths`. In `unit` mode, six fields about the host come first. An empty record ends the unit's own files, and the
+/// files that it probably refers to follow: `$3`, and the environment files that systemd knows.
 const READ_FILES_SCRIPT: &str = include_str!("read.sh");
 
 #[derive(Debug, thiserror::Error)]
@@ -57,10 +58,10 @@ impl MemberConfig {
         let context = Context { image_settings: layout.image_settings.clone(), ..Context::default() };
         if layout.container.is_some() && layout.unit.is_empty() {
             let context = Context { compose: layout.container.clone(), ..context };
-            return Box::pin(Self::read_referenced_files(host, "", Vec::new(), context)).await;
+            return Box::pin(Self::read_referenced_files(host, "", Vec::new(), &[], context)).await;
         }
         if !layout.is_static_pod() {
-            return Box::pin(Self::read_unit(host, &layout.unit, context)).await;
+            return Box::pin(Self::read_unit(host, &layout.unit, &layout.conf, context)).await;
         }
         match Box::pin(Self::read_static_pod(host)).await? {
             (_, Some(other)) => Err(ReadError::Files(format!(
@@ -112,11 +113,11 @@ impl MemberConfig {
 
     /// Reads the configuration of the etcd that `unit` starts.
     pub async fn read(host: &Host, unit: &str) -> Result<Self, CallError> {
-        Self::read_unit(host, unit, Context::default()).await.map_err(CallError::from)
+        Self::read_unit(host, unit, "", Context::default()).await.map_err(CallError::from)
     }
 
-    async fn read_unit(host: &Host, unit: &str, context: Context) -> Result<Self, ReadError> {
-        let mut fields = run(host, &["unit", unit]).await?.into_iter();
+    async fn read_unit(host: &Host, unit: &str, known_file: &str, context: Context) -> Result<Self, ReadError> {
+        let mut fields = run(host, &["unit", unit, known_file]).await?.into_iter();
         let mut next = || fields.next().unwrap_or_default();
         let mut context = Context {
             hostname: next(),
@@ -127,8 +128,9 @@ impl MemberConfig {
             allows_comment_continuation: next().parse::<u32>().is_ok_and(|systemd| systemd < 254),
             ..context
         };
+        let (own_files, prefetched) = parse_unit_files(fields.as_slice());
         let mut files: Vec<ConfigFile> = Vec::new();
-        for mut file in parse(fields.as_slice(), FileRole::DropIn) {
+        for mut file in own_files {
             if !file.loaded_as.ends_with(".conf") && !file.is_quadlet() {
                 file.role = FileRole::Unit;
             }
@@ -141,7 +143,7 @@ impl MemberConfig {
             let read = Command::script(r#"[ "$(head -c 2 -- "$1")" = '#!' ] && cat -- "$1""#, &[path.as_str()]);
             context.wrapper_script = Box::pin(host.run(read.root().deadline(DEADLINE))).await?.text().into_owned();
         }
-        Box::pin(Self::read_referenced_files(host, unit, files, context)).await
+        Box::pin(Self::read_referenced_files(host, unit, files, &prefetched, context)).await
     }
 
     /// Looks up a container's named volumes and the owner of its data. The owner is read from the data directory,
@@ -166,11 +168,13 @@ impl MemberConfig {
         self.with_files(self.files.clone()).map_err(ReadError::Files)
     }
 
-    /// Reads the files that `files` refer to, until the configuration resolves.
+    /// Reads the files that `files` refer to, until the configuration resolves. Each costs a round trip, unless it is
+    /// among the `prefetched` files.
     async fn read_referenced_files(
         host: &Host,
         unit: &str,
         mut files: Vec<ConfigFile>,
+        prefetched: &[ConfigFile],
         mut context: Context,
     ) -> Result<Self, ReadError> {
         loop {
@@ -179,7 +183,10 @@ impl MemberConfig {
                 Err(ResolveError::Invalid(reason)) => return Err(ReadError::Files(reason)),
                 Err(ResolveError::Unsupported(reason)) => return Err(ReadError::Unsupported(reason)),
                 Err(ResolveError::NeedsLookup(role, pattern)) => {
-                    let mut matched = parse(&run(host, &["pattern", &pattern]).await?, role);
+                    let mut matched = match prefetched.iter().find(|file| file.loaded_as == pattern) {
+                        Some(file) => vec![ConfigFile { role, ..file.clone() }],
+                        None => parse(&run(host, &["pattern", &pattern]).await?, role),
+                    };
                     context.matches.insert(pattern, matched.iter().map(|file| file.loaded_as.clone()).collect());
                     matched.retain(|file| !files.contains(file));
                     files.extend(matched);
@@ -237,4 +244,42 @@ fn parse(fields: &[String], role: FileRole) -> Vec<ConfigFile> {
         ConfigFile { loaded_as, ownership, packaged, ..ConfigFile::new(role, path, text) }
     };
     fields.as_chunks::<5>().0.iter().map(file).collect()
+}
+
+/// Separates a unit's own files from the prefetched files.
+fn parse_unit_files(fields: &[String]) -> (Vec<ConfigFile>, Vec<ConfigFile>) {
+    let mut files = parse(fields, FileRole::DropIn).into_iter();
+    let own_files = files.by_ref().take_while(|file| !file.loaded_as.is_empty()).collect();
+    (own_files, files.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_command_reads_a_unit_and_the_files_that_it_refers_to() {
+        let directory = tempfile::tempdir().expect("a directory");
+        for name in ["etcd.service", "it's.yaml", "first.env", "second.env"] {
+            std::fs::write(directory.path().join(name), name).expect("a file");
+        }
+        let systemctl = r#"systemctl() {
+            echo "FragmentPath=$PWD/etcd.service"
+            printf "EnvironmentFiles=$PWD/%s (ignore_errors=yes)\n" first.env absent.env second.env
+        }"#;
+
+        let output = std::process::Command::new("sh")
+            .args(["-c", &format!("{systemctl}\n{READ_FILES_SCRIPT}"), "sh", "unit", "absent.service"])
+            .arg(directory.path().join("it's.yaml"))
+            .current_dir(&directory)
+            .output()
+            .expect("sh runs");
+        let text = String::from_utf8(output.stdout).expect("text");
+        let (own, prefetched) =
+            parse_unit_files(&Vec::from_iter(text.split_terminator('\0').skip(6).map(String::from)));
+
+        let texts = |files: Vec<ConfigFile>| Vec::from_iter(files.into_iter().map(|file| file.text));
+        assert_eq!(texts(own), ["etcd.service"]);
+        assert_eq!(texts(prefetched), ["it's.yaml", "first.env", "second.env"]);
+    }
 }

@@ -1,8 +1,8 @@
 #!/bin/sh
 # Prints configuration files; see READ_FILES_SCRIPT in read.rs.
-# shellcheck disable=SC2086 # The list of drop-ins is split, and the pattern is expanded.
+# shellcheck disable=SC2086 # The lists of files are split, and the pattern is expanded.
 export LC_ALL=C
-mode=$1 shown=''; shift
+mode=$1 shown='' environment_files=''; shift
 packaged() {
   case $mode:$1 in
     unit:/usr/lib/* | unit:/lib/* | unit:/run/*) ;;
@@ -26,9 +26,15 @@ show() {
 }
 case $mode in
   unit)
-    properties=$(systemctl show --property=FragmentPath,SourcePath,DropInPaths,User -- "$1") || exit
+    properties=$(systemctl show --property=FragmentPath,SourcePath,DropInPaths,EnvironmentFiles,User -- "$1") || exit
     while IFS='=' read -r key value; do
-      case $key in User) user=$value ;; FragmentPath) fragment=$value ;; SourcePath) source=$value ;; DropInPaths) drop_ins=$value ;; esac
+      case $key in
+        User) user=$value ;;
+        FragmentPath) fragment=$value ;;
+        SourcePath) source=$value ;;
+        DropInPaths) drop_ins=$value ;;
+        EnvironmentFiles) environment_files="$environment_files ${value% (*}" ;;
+      esac
     done <<END
 $properties
 END
@@ -41,7 +47,10 @@ END
     printf '%s\0' "$hostname" "$machine_id" "$(id -gn -- "$user")" "${account##*:}" "$etcd" "${systemd%%[!0-9]*}"
     # systemd lists a new drop-in only after a reload.
     show "$fragment" "/etc/systemd/system/$1.d/"*.conf $drop_ins
-    case $source in *.container) show "$source" "$source.d/"*.conf ;; esac ;;
+    case $source in *.container) show "$source" "$source.d/"*.conf ;; esac
+    printf '\0\0\0\0\0'
+    mode=paths shown=''
+    show "$2" $environment_files ;;
   pattern) IFS=; show $1 "${2:-}" "${3:-}" ;;
   paths) show "$@" ;;
 esac
