@@ -119,28 +119,35 @@ impl Engine {
     }
 
     async fn build_plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
-        let kind = params.kind();
-        let mut plan = kinds::plan(&self.0.planner, params).await?;
+        let (planner, kind) = (&self.0.planner, params.kind());
+        let mut plan = kinds::plan(planner, params).await?;
 
         // These read the steps of the kind, and can fail the plan or add guards to it.
-        Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
-        Box::pin(self.0.planner.check_shutdowns(kind, &mut plan)).await;
-        Box::pin(self.0.planner.add_shared_file_checks(kind, &mut plan)).await?;
-        self.0.planner.check_volumes(&mut plan).await?;
-        self.0.planner.check_sources(kind, &mut plan).await;
-        self.0.planner.check_capability(kind, &mut plan).await?;
+        let draft = plan.clone();
+        let checks = Box::pin(async {
+            Box::pin(planner.check_restarts(kind, &mut plan)).await?;
+            Box::pin(planner.add_shared_file_checks(kind, &mut plan)).await?;
+            planner.check_volumes(&mut plan).await?;
+            planner.check_sources(kind, &mut plan).await;
+            planner.check_capability(kind, &mut plan).await?;
 
-        // This passes the failed checks of the ports that it opens, so it precedes the passes that skip a failed plan.
-        self.0.planner.add_firewall_steps(&mut plan).await?;
+            // This passes the failed checks of the ports that it opens, so it precedes the passes that skip a failed plan.
+            planner.add_firewall_steps(&mut plan).await
+        });
+        let (checked, shutdowns) = tokio::join!(checks, Box::pin(planner.check_shutdowns(kind, &draft)));
+        checked?;
+        shutdowns.add_to(&mut plan);
 
-        // These need the final steps. The first two contact hosts only if the plan can start.
-        self.0.planner.check_needs(&mut plan).await;
-        self.0.planner.check_certificate_clocks(&mut plan).await;
+        // These need the final steps.
+        if plan.can_start() {
+            let (needs, clocks) = tokio::join!(planner.check_needs(&plan), planner.check_certificate_clocks(&plan));
+            plan.checks.extend(needs.into_iter().chain(clocks));
+        }
         crate::runbook::add_container_logins(&mut plan);
 
         // These only add text.
-        self.0.planner.add_zone_warning(&mut plan).await?;
-        self.0.planner.add_managed_by_note(&mut plan).await?;
+        planner.add_zone_warning(&mut plan).await?;
+        planner.add_managed_by_note(&mut plan).await?;
 
         // Several members can share a host.
         let mut seen = std::collections::HashSet::new();

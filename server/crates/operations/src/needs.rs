@@ -116,11 +116,8 @@ fn restore_needs(record: &ClusterRecord) -> BTreeMap<HostId, Needs> {
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    pub(crate) async fn check_needs(&self, plan: &mut Plan) {
-        if plan.can_start() {
-            let checks = self.unmet_needs(needs_of(plan)).await;
-            plan.checks.extend(checks);
-        }
+    pub(crate) async fn check_needs(&self, plan: &Plan) -> Vec<Check> {
+        self.unmet_needs(needs_of(plan)).await
     }
 
     /// The checks of host requirements that a restore of this cluster would fail, and warnings for those that could not run.

@@ -85,8 +85,24 @@ fn first_refusal(stops: &[Stop<'_>], observation: &Observation, shutdowns: &[Shu
     })
 }
 
+/// What the scheduled shutdowns mean for a plan.
+pub(crate) struct ShutdownChecks {
+    refusals: Vec<Check>,
+    warnings: Vec<String>,
+}
+
+impl ShutdownChecks {
+    pub fn add_to(self, plan: &mut Plan) {
+        plan.warnings.extend(self.warnings);
+        if !self.refusals.is_empty() {
+            plan.checks.retain(|check| !check.is(CheckKind::Quorum) || check.verdict == Verdict::Fail);
+            plan.checks.extend(self.refusals);
+        }
+    }
+}
+
 impl Planner {
-    pub(crate) async fn check_shutdowns(&self, kind: OperationKind, plan: &mut Plan) {
+    pub(crate) async fn check_shutdowns(&self, kind: OperationKind, plan: &Plan) -> ShutdownChecks {
         let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
         for stops in stops_by_cluster(plan) {
             let cluster = stops[0].cluster;
@@ -110,12 +126,7 @@ impl Planner {
             refusals.extend(first_refusal(&stops, &observation, &shutdowns));
             warnings.extend(unchecked);
         }
-
-        plan.warnings.extend(warnings);
-        if !refusals.is_empty() {
-            plan.checks.retain(|check| !check.is(CheckKind::Quorum) || check.verdict == Verdict::Fail);
-            plan.checks.extend(refusals);
-        }
+        ShutdownChecks { refusals, warnings }
     }
 
     /// Observes the cluster, and reads the schedules of the members other than `stopped` in the same round trip. They are

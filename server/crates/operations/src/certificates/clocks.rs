@@ -24,15 +24,11 @@ pub(crate) async fn host_time(host: &Host) -> Result<Option<Timestamp>, RemoteEr
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    /// Adds a failed check for each host that would reject the dates of a certificate that `plan` issues for it.
-    pub(crate) async fn check_certificate_clocks(&self, plan: &mut Plan) {
-        if !plan.can_start() {
-            return;
-        }
-
+    /// Returns a failed check for each host that would reject the dates of a certificate that `plan` issues for it.
+    pub(crate) async fn check_certificate_clocks(&self, plan: &Plan) -> Vec<Check> {
         let recipients = recipients(plan);
         let checks: Vec<_> = recipients.iter().map(|(id, (name, days))| self.clock_check(id, name, *days)).collect();
-        plan.checks.extend(join_all(checks).await.into_iter().flatten());
+        join_all(checks).await.into_iter().flatten().collect()
     }
 
     async fn clock_check(&self, id: &HostId, name: &str, lifetime_days: u32) -> Option<Check> {
