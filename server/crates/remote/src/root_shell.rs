@@ -9,6 +9,7 @@ mod protocol;
 use crate::command::{Branch, Command, SequenceSink, shell};
 use crate::connection::SharedConnection;
 use crate::host::{Host, password_line};
+use futures::future::select_all;
 use openssh::{Child, ChildStderr, ChildStdin, ChildStdout};
 use protocol::{COMMAND_LOOP_SCRIPT, ShellPipes};
 use quorate_domain::hosts::Elevation;
@@ -35,8 +36,8 @@ const START_BACKOFF: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct RootShells {
-    /// Only a distant host uses the second shell.
-    slots: [Arc<ShellSlot>; 2],
+    /// Only a distant host uses more than the first. Three leave a session free under a hardened `MaxSessions 4`.
+    slots: [Arc<ShellSlot>; 3],
     /// The earliest time at which a root shell may start. `None` until sudo has succeeded for a command in a separate
     /// session. Otherwise a failing sudo would be tried twice: for the shell, and in the session that diagnoses it.
     earliest_start: Mutex<Option<Instant>>,
@@ -45,6 +46,7 @@ pub(crate) struct RootShells {
 
 /// Holds the shell while it is not running a command.
 type ShellSlot = tokio::sync::Mutex<Option<RootShell>>;
+type LockedSlot = OwnedMutexGuard<Option<RootShell>>;
 
 struct RootShell {
     connection: SharedConnection,
@@ -72,16 +74,30 @@ impl RootShells {
     }
 
     /// Waits for a shell, unless another session would be faster.
-    async fn lock(&self, is_distant: bool) -> Option<OwnedMutexGuard<Option<RootShell>>> {
-        if is_distant {
-            return self.slots.iter().flat_map(|slot| slot.clone().try_lock_owned()).min_by_key(|slot| slot.is_none());
-        }
-
+    async fn lock(&self) -> Option<LockedSlot> {
         let locked_at = || self.locked_at.lock().unwrap_or_else(PoisonError::into_inner);
         let patience = SHORT_COMMAND.saturating_sub(locked_at().map_or(Duration::ZERO, |at| at.elapsed()));
         let slot = timeout(patience, self.slots[0].clone().lock_owned()).await.ok()?;
         *locked_at() = Some(Instant::now());
         Some(slot)
+    }
+
+    /// Takes an idle shell, or a slot for a new one, or else the first shell that becomes free. A session would take
+    /// two round trips, and more if sshd refuses it.
+    async fn lock_distant(&self, is_root: bool, round_trip: Duration) -> Option<LockedSlot> {
+        let (mut empty, mut busy) = (None, Vec::new());
+        for slot in &self.slots {
+            match slot.clone().try_lock_owned() {
+                Ok(slot) if slot.is_some() => return Some(slot),
+                Ok(slot) => empty = Some(slot).filter(|_| is_root && self.may_start()),
+                Err(_) => busy.push(Box::pin(slot.clone().lock_owned())),
+            }
+        }
+        if empty.is_some() || busy.is_empty() {
+            return empty;
+        }
+
+        timeout(2 * round_trip + SHORT_COMMAND, select_all(busy)).await.ok().map(|(slot, ..)| slot)
     }
 
     fn may_start(&self) -> bool {
@@ -106,7 +122,11 @@ impl Host {
         on_output: SequenceSink<'_>,
     ) -> Result<(), RootShellError> {
         let shells = &self.root_shells;
-        let mut slot = shells.lock(self.is_distant()).await.ok_or(RootShellError::NotStarted)?;
+        let slot = match self.is_distant() {
+            true => shells.lock_distant(branches[0].command.root, self.round_trip()).await,
+            false => shells.lock().await,
+        };
+        let mut slot = slot.ok_or(RootShellError::NotStarted)?;
         let mut shell = match slot.take() {
             Some(mut existing) => {
                 if !existing.is_responsive(self.round_trip()).await {

@@ -1,8 +1,10 @@
-//! Logins with an unusual shell, a banner or a restricted sudo.
+//! Logins with an unusual shell, a banner or a restricted sudo, and the root shells of a distant host.
 
 use super::support::*;
+use futures::future::join_all;
 use quorate_domain::Timestamp;
 use quorate_remote::{Command, FileDestination, PutFile, RemoteError, facts};
+use std::collections::BTreeSet;
 
 #[tokio::test]
 async fn arguments_arrive_literally_with_tcsh() {
@@ -70,4 +72,23 @@ async fn banners_and_requiretty_leave_data_and_status_intact() {
     let guest = fixture.host(0, "guest").await;
     let no_shell = facts::gather(&guest, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect_err("no shell");
     assert!(matches!(&no_shell, RemoteError::NoShell { output, .. } if output.contains("not available")), "{no_shell}");
+}
+
+#[tokio::test]
+async fn concurrent_commands_on_a_distant_host_share_three_shells() {
+    let fixture = LabFixture::new(1).await;
+    fixture.lab.move_away(400, 100_000).await;
+    let host = fixture.host(0, "ops").await;
+    let sessions = async || {
+        let session = |_| stdout_of(&host, Command::script("cut -d' ' -f6 /proc/self/stat", &[]).root());
+        BTreeSet::from_iter(join_all((0..5).map(session)).await)
+    };
+
+    // The first round proves that sudo works, and each later one starts a shell.
+    for _ in 0..4 {
+        sessions().await;
+    }
+    let shells = sessions().await;
+    assert_eq!(shells.len(), 3);
+    assert_eq!(sessions().await, shells);
 }
