@@ -216,13 +216,13 @@ impl Planner {
         if connection.sudo_rejected_password() {
             return Err(failed_diagnosis("sudo rejected the stored password".into()));
         }
-        // An SSH connection appears open for some seconds after its host goes down, so test it with a short deadline.
-        let ping = connection.run(quorate_remote::Command::new(["true"]).root().deadline(CONNECT_TIMEOUT)).await;
-        ping.map_err(|error| match error.is_unreachable() {
-            true => unreachable("its host does not respond to SSH".into()),
-            false => failed_diagnosis(error.to_string()),
-        })?;
-        let read = probe::read(&connection, member, down, self.environment.now()).await;
+
+        let read = Box::pin(async { probe::read(&connection, member, down, self.environment.now()).await });
+        let read =
+            connection.if_responsive(CONNECT_TIMEOUT, read).await.map_err(|error| match error.is_unreachable() {
+                true => unreachable("its host does not respond to SSH".into()),
+                false => failed_diagnosis(error.to_string()),
+            })?;
         let (config, facts, inspection) = read.map_err(|error| failed_diagnosis(error.to_string()))?;
         Ok((InspectedHost { summary, connection: Some(connection), config, facts }, inspection))
     }

@@ -305,6 +305,23 @@ impl Host {
         self.expect_success(output, &argv0, "the command's output")
     }
 
+    /// Runs `work`, but fails if a root command gets no response within `deadline`. A connection appears open for some
+    /// seconds after its host goes down.
+    pub async fn if_responsive<T: Send>(
+        &self,
+        deadline: Duration,
+        work: impl Future<Output = T> + Send,
+    ) -> Result<T, RemoteError> {
+        let ping = self.run(Command::new(["true"]).root().deadline(deadline));
+        if self.is_distant() && self.root_shells.has_idle_shell() {
+            return Ok(tokio::try_join!(biased; ping, async { Ok(work.await) })?.1);
+        }
+
+        // sudo may fail, and several failures at once can lock the account.
+        ping.await?;
+        Ok(work.await)
+    }
+
     /// Runs `command` and passes its stdout to `on_stdout` as it arrives. The returned `stdout` is empty.
     pub async fn run_streaming(&self, command: Command, on_stdout: OutputSink<'_>) -> Result<Output, RemoteError> {
         let (action, deadline) = (command.name(), command.deadline);

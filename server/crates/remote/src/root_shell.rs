@@ -73,6 +73,11 @@ impl RootShells {
         self.slots.iter().flat_map(|slot| slot.try_lock()).for_each(|mut slot| *slot = None);
     }
 
+    /// Whether a shell is ready for a command, which also shows that sudo has worked lately.
+    pub fn has_idle_shell(&self) -> bool {
+        self.slots.iter().any(|slot| slot.try_lock().is_ok_and(|shell| shell.is_some()))
+    }
+
     /// Waits for a shell, unless another session would be faster.
     async fn lock(&self) -> Option<LockedSlot> {
         let locked_at = || self.locked_at.lock().unwrap_or_else(PoisonError::into_inner);

@@ -92,3 +92,23 @@ async fn concurrent_commands_on_a_distant_host_share_three_shells() {
     assert_eq!(shells.len(), 3);
     assert_eq!(sessions().await, shells);
 }
+
+#[tokio::test]
+async fn work_on_a_distant_host_waits_only_for_the_first_ping_and_ends_with_the_host() {
+    let fixture = LabFixture::new(1).await;
+    fixture.lab.move_away(200, 100_000).await;
+    let host = fixture.host(0, "ops").await;
+    let starts_at_once = async || {
+        let (started, mut receiver) = tokio::sync::oneshot::channel();
+        let mut call = Box::pin(host.if_responsive(20 * SECOND, async { started.send(()) }));
+        assert!(futures::poll!(&mut call).is_pending());
+        let has_started = receiver.try_recv().is_ok();
+        call.await.expect("a response").expect("a receiver");
+        has_started
+    };
+    assert_eq!([starts_at_once().await, starts_at_once().await, starts_at_once().await], [false, false, true]);
+
+    fixture.lab.pause(fixture.lab_host(0)).await;
+    let error = host.if_responsive(SECOND, std::future::pending::<()>()).await.expect_err("no response");
+    assert!(error.is_unreachable(), "{error}");
+}
