@@ -46,6 +46,8 @@ struct Incident {
     /// The indexes of the hosts that `fault` runs on.
     hosts: &'static [usize],
     fault: &'static str,
+    /// A script that runs before `fault`. The console polls the member in between.
+    preparation: &'static str,
     /// Whether a snapshot is taken before the fault.
     snapshot: bool,
     code: &'static str,
@@ -64,6 +66,7 @@ const MEMBER_DOWN: Incident = Incident {
     layout: YAML_LAYOUT,
     hosts: &[1],
     fault: "",
+    preparation: "",
     snapshot: false,
     code: "member_down",
     evidence: "",
@@ -285,6 +288,15 @@ impl LabCluster {
         self.view().await["members"].find_by("name", &self.node(index)).clone()
     }
 
+    /// Waits until the member reports a higher applied index than the console knows now.
+    async fn wait_for_new_index(&self, index: usize) {
+        let applied =
+            |view: &Value| view["members"].find_by("name", &self.node(index))["status"]["raft_applied"].clone();
+        let known = applied(&self.view().await);
+        assert!(!known.is_null());
+        self.env.app.wait_for(&format!("/clusters/{}", self.id), |view| applied(view) != known).await;
+    }
+
     async fn run_script(&self, index: usize, script: &str) -> String {
         self.exec(index, &format!("{SCRIPT_PRELUDE}{script}")).await
     }
@@ -364,6 +376,10 @@ async fn run_incident(incident: Incident) {
         cluster.allow_fixes_after_a_stop().await;
     }
     let writer = incident.has_writer.then(|| cluster.start_writer());
+    if !incident.preparation.is_empty() {
+        exec_on_hosts(incident.preparation).await;
+        cluster.wait_for_new_index(incident.hosts[0]).await;
+    }
     exec_on_hosts(incident.fault).await;
     // A member failure triggers an inspection automatically, but this fault has no symptoms. Inspect now instead of
     // waiting for the next periodic inspection.

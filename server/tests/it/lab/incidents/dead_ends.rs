@@ -48,8 +48,8 @@ incidents! {
     };
     // https://github.com/etcd-io/etcd/issues/13509
     soak_member_that_was_reverted_to_an_old_copy_is_replaced: Incident {
-        fault: "systemctl stop etcd; cp -a $data/member /root/old; systemctl start etcd; sleep 3
-                systemctl stop etcd; rm -r $data/member; mv /root/old $data/member; restart",
+        preparation: "systemctl stop etcd; cp -a $data/member /root/old; systemctl start etcd",
+        fault: "systemctl stop etcd; rm -r $data/member; mv /root/old $data/member; restart",
         evidence: "is out of range",
         ..REPLACED
     };
