@@ -1,7 +1,7 @@
 //! The calls that pages make to the server. Each module declares its calls with `calls!`, and the module of the same
 //! name in `server/src/rpc` implements them.
 //!
-//! Endpoints have stable names under `/rpc`, so an open tab keeps working after an upgrade.
+//! `/rpc` is private to the pages of the same build. Programs use `/api/v1`.
 
 pub mod access;
 pub mod account;

@@ -5,7 +5,7 @@ import { expectOutcome, live, logIn, open, shotsWideAndNarrow, openTab } from ".
 
 test("a cluster is adopted from an endpoint, and what was and was not learned is said", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   // The password is asked for again; wrong input is refused.
-  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(422, "/rpc/plan"), ...refusal(422, "/rpc/keep_credentials"));
+  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(422, "/rpc/plan"), ...refusal(422, "/rpc/store_credentials"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await server.api.install("demo", hosts);
   const { id } = await server.api.healthy("demo");

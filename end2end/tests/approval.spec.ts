@@ -32,7 +32,7 @@ test("what can destroy is asked for by one and started by another @soak", async 
   await open(theirs, `/clusters/${cluster.id}`);
   await expect(theirs.getByRole("button", { name: "Actions", exact: true })).toHaveCount(0);
   const rule = { data: { cluster: cluster.id, on: true, reason: "denied" }, headers: { origin: server.url } };
-  expect((await theirs.request.post(`${server.url}/rpc/two_person_rule`, rule)).status()).toBe(403);
+  expect((await theirs.request.post(`${server.url}/rpc/set_two_person_rule`, rule)).status()).toBe(403);
   await setRole("");
 
   // The rule, and a request that waits.

@@ -31,7 +31,7 @@ test("a page stops polling when its session ends, and can be used after a login 
     return paths;
   });
   await page.clock.runFor(30_000);
-  expect((await calls.jsonValue()).filter((path) => path !== "/rpc/session")).toEqual([]);
+  expect((await calls.jsonValue()).filter((path) => path !== "/rpc/current_session")).toEqual([]);
 
   const other = await context.newPage();
   await logIn(other, server.logins.admin);

@@ -7,7 +7,7 @@ import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow } 
 
 test("a cluster that lost two of three hosts is rescued from the third @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   test.setTimeout(600_000);
-  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(403, "/rpc/steer"), ...refusal(422, "/rpc/plan"));
+  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(403, "/rpc/apply_action"), ...refusal(422, "/rpc/plan"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await server.api.install("demo", hosts);
   const { id } = await server.api.healthy("demo");

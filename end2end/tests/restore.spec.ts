@@ -7,7 +7,7 @@ import { expectOutcome, live, logIn, open, reauthenticate, shotsWideAndNarrow, t
 test("deleted keys come back by a restore in place, which waits for a person before clients are let in @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   test.setTimeout(420_000);
   // The password is asked for again.
-  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(403, "/rpc/steer"));
+  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(403, "/rpc/apply_action"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));
   await server.api.install("demo", hosts);
   const { id } = await server.api.healthy("demo");

@@ -83,7 +83,7 @@ test("what a page hides the server refuses: a viewer's own requests answer 403",
     ["check_host", { id: host }], ["forget_host", { id: host }], ["trust_host", { id: host, fingerprints: [] }],
     ["forget_cluster", { id: cluster.id }], ["audit", { filter: {}, before: null }], ["verify_audit", { anchor: "" }], ["users", {}],
     ["invite_user", { name: "eve", role: "admin" }], ["plan", { plan: { kind: "install_cluster", params: {} } }],
-    ["steer", { id: cluster.operation, choice: "retry" }],
+    ["apply_action", { id: cluster.operation, choice: "retry" }],
   ];
   for (const [name, data] of requests) {
     const answer = await page.request.post(`${server.url}/rpc/${name}`, { data, headers: { origin: server.url } });

@@ -52,10 +52,10 @@ test("you, the SSH key, the first hosts: from the one-time link to hosts that wa
 });
 
 test("a used code is worth nothing @smoke", async ({ page, freshConsole, expectedTrouble }) => {
-  expectedTrouble.push(/^console: .*status of \d+ .*\/rpc\/setup/);
+  expectedTrouble.push(/^console: .*status of \d+ .*\/rpc\/redeem_setup/);
   const link = await setupLink(freshConsole.dataDir);
   const code = link.split("#")[1];
-  const redeem = (name: string) => page.request.post(`${freshConsole.url}/rpc/setup`, {
+  const redeem = (name: string) => page.request.post(`${freshConsole.url}/rpc/redeem_setup`, {
     headers: { origin: freshConsole.url }, data: { code, name, password: "nine quiet otters swim" },
   });
   expect((await redeem("anna")).status()).toBe(200);
@@ -69,7 +69,7 @@ test("a used code is worth nothing @smoke", async ({ page, freshConsole, expecte
 });
 
 test("what is wrong with the first admin is said at its field @smoke", async ({ page, freshConsole, expectedTrouble }) => {
-  expectedTrouble.push(...refusal(422, "/rpc/setup"), ...refusal(400, "/rpc/setup"));
+  expectedTrouble.push(...refusal(422, "/rpc/redeem_setup"), ...refusal(400, "/rpc/redeem_setup"));
   await page.goto(await setupLink(freshConsole.dataDir));
   await hydrated(page);
   await page.getByLabel("Name").fill("anna");

@@ -37,8 +37,14 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The server functions that need no session.
-const PUBLIC_RPC: [&str; 6] =
-    ["/rpc/login", "/rpc/login_offer", "/rpc/setup", "/rpc/invite", "/rpc/setup_needed", "/rpc/session"];
+const PUBLIC_RPC: [&str; 6] = [
+    "/rpc/login",
+    "/rpc/login_options",
+    "/rpc/redeem_setup",
+    "/rpc/redeem_invite",
+    "/rpc/setup_needed",
+    "/rpc/current_session",
+];
 /// The server functions that are available while a login waits for its second factor.
 const PENDING_LOGIN_RPC: [&str; 3] = ["/rpc/finish_login", "/rpc/begin_enrolment", "/rpc/finish_enrolment"];
 

@@ -14,7 +14,6 @@ pub struct SsoLoginOptions {
     /// Whether only admins may log in with a password.
     pub admins_only: bool,
     /// The error from this browser's last single sign-on attempt.
-    #[serde(rename = "refused")]
     pub sso_error: Option<Problem>,
 }
 
@@ -23,20 +22,20 @@ calls! {
     anyone fn setup_needed() -> bool;
 
     /// Returns the caller's session, or `None` if it has ended.
-    anyone fn current_session() -> Option<SessionInfo> = "session";
+    anyone fn current_session() -> Option<SessionInfo>;
 
-    anyone fn login_options() -> SsoLoginOptions = "login_offer";
+    anyone fn login_options() -> SsoLoginOptions;
 
     /// Creates the first admin with the one-time setup code and logs that user in.
-    anyone fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> () = "setup";
+    anyone fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> ();
 
     /// Verifies the password. Returns whether the login is complete or still needs a second factor.
-    anyone fn log_in(name: String, password: SecretInput, #[serde(default)] next: String) -> LoginStep = "login";
+    anyone fn login(name: String, password: SecretInput, #[serde(default)] next: String) -> LoginStep;
 
     /// Sets an invited user's password. Returns whether the login is complete or still needs a second factor.
-    anyone fn redeem_invite(code: SecretInput, password: SecretInput) -> LoginStep = "invite";
+    anyone fn redeem_invite(code: SecretInput, password: SecretInput) -> LoginStep;
 
-    viewer fn log_out() -> () = "logout";
+    viewer fn logout() -> ();
 
     /// Verifies the caller's password and any second factor. Dangerous operations are then allowed for five minutes. A user
     /// without a password needs only a code.

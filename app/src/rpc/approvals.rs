@@ -12,7 +12,6 @@ pub struct ApprovalResult {
     /// The operation that was started, if any.
     pub operation: Option<OperationId>,
     /// The plan has changed since the request, so nothing was started.
-    #[serde(rename = "moved")]
     pub plan_changed: bool,
 }
 
@@ -35,5 +34,5 @@ calls! {
     operator fn withdraw(id: ApprovalId) -> ();
 
     /// Enables the two-person rule for a cluster, or requests approval to disable it. Returns the ID of that request.
-    admin fn set_two_person_rule(cluster: ClusterId, on: bool, reason: String) -> Option<ApprovalId> = "two_person_rule";
+    admin fn set_two_person_rule(cluster: ClusterId, on: bool, reason: String) -> Option<ApprovalId>;
 }

@@ -22,13 +22,13 @@ calls! {
     viewer fn all_hosts() -> HostsPage;
 
     /// Returns the hosts with these IDs. Unknown IDs are skipped.
-    viewer fn hosts_by_id(ids: Vec<HostId>) -> Vec<HostSummary> = "some_hosts";
+    viewer fn hosts_by_id(ids: Vec<HostId>) -> Vec<HostSummary>;
 
     /// Returns the IDs of those hosts that are reachable over SSH now.
     operator fn reachable_hosts(ids: Vec<HostId>) -> Vec<HostId>;
 
     /// Returns the progress of the bulk host check.
-    viewer fn get_host_sweep() -> BulkCheckProgress = "host_sweep";
+    viewer fn get_host_sweep() -> BulkCheckProgress;
 
     /// Starts a bulk host check.
     operator fn check_hosts(wanted: HostSelection) -> BulkCheckProgress;

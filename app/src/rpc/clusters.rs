@@ -62,7 +62,7 @@ calls! {
         passphrase: SecretInput,
         user: String,
         password: SecretInput,
-    ) -> SecretId = "keep_credentials";
+    ) -> SecretId;
 
     /// Verifies and saves the connection mode and the credentials.
     admin fn set_connection(id: ClusterId, reach: ConnectionMode, credentials: NewCredentials) -> ();

@@ -9,13 +9,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConsoleBackupsPage {
     /// The backups and their schedule.
-    #[serde(rename = "copies")]
     pub backups: console_backup::ConsoleBackups,
     pub vaults: Vec<snapshots::Vault>,
     /// Whether an enabled schedule writes outside the data directory.
     pub has_external_schedule: bool,
     /// The storage locations that are lost with the console's data directory.
-    #[serde(default)]
     pub data_directory_vaults: Vec<VaultId>,
 }
 

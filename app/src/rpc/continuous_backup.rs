@@ -14,7 +14,7 @@ pub struct ContinuousBackupPage {
 
 calls! {
     /// Returns the status, and the activity since `since`, which defaults to one hour ago.
-    viewer fn recording(cluster: ClusterId, since: Option<Timestamp>) -> ContinuousBackupPage = "continuous_backup";
+    viewer fn recording(cluster: ClusterId, since: Option<Timestamp>) -> ContinuousBackupPage;
 
     admin fn set_continuous_backup(
         cluster: ClusterId,
@@ -26,12 +26,12 @@ calls! {
     admin fn summarize_changes(
         cluster: ClusterId,
         range: continuous::ChangeRange,
-    ) -> continuous::ChangeSummary = "change_summary";
+    ) -> continuous::ChangeSummary;
 
     admin fn read_recorded_change(
         cluster: ClusterId,
         range: continuous::ChangeRange,
         key: keys::Key,
         reveal: bool,
-    ) -> continuous::RecordedChange = "recorded_change";
+    ) -> continuous::RecordedChange;
 }

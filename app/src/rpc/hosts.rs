@@ -1,7 +1,5 @@
 //! Hosts and the console's SSH key.
 
-#![cfg_attr(feature = "ssr", expect(clippy::too_many_arguments, reason = "the arguments are a released request body"))]
-
 use super::wire::calls;
 use crate::session::SecretInput;
 use quorate_domain::hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa};
@@ -24,10 +22,19 @@ pub struct HostPage {
     /// The host's latest events, newest first.
     pub events: Vec<HostEvent>,
     /// The ID and name of every host, as candidates for a jump host.
-    #[serde(rename = "ways")]
     pub jump_hosts: Vec<(HostId, String)>,
     /// The ID and name of every SSH key.
     pub keys: Vec<(SshKeyId, String)>,
+}
+
+/// A host's name and connection settings.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HostSettings {
+    pub name: String,
+    pub target: String,
+    pub jump: Option<HostId>,
+    pub key: Option<SshKeyId>,
+    pub elevation: Elevation,
 }
 
 /// The candidate jump hosts and SSH keys, as (ID, name) pairs.
@@ -64,15 +71,7 @@ calls! {
     admin fn trust_host(id: HostId, fingerprints: Vec<String>) -> ();
 
     /// Changes a host's name and connection settings.
-    admin fn edit_host(
-        id: HostId,
-        name: String,
-        target: String,
-        jump: Option<HostId>,
-        key: Option<SshKeyId>,
-        elevation: Elevation,
-        sudo_password: Option<SecretInput>,
-    ) -> ();
+    admin fn edit_host(id: HostId, settings: HostSettings, sudo_password: Option<SecretInput>) -> ();
 
     /// Gathers a host's facts again.
     operator fn check_host(id: HostId) -> ();
@@ -84,10 +83,10 @@ calls! {
     admin fn forget_host_task(host: HostId, task: HostTaskId) -> ();
 
     /// Installs the console's public key on a host. The password is used once and not stored.
-    admin fn install_ssh_key(id: HostId, password: SecretInput) -> KeyInstallResult = "place_ssh_key";
+    admin fn install_ssh_key(id: HostId, password: SecretInput) -> KeyInstallResult;
 
     /// The console's public SSH key.
-    viewer fn public_key() -> ConsoleKey = "console_key";
+    viewer fn public_key() -> ConsoleKey;
 
     /// Lists the SSH keys other than the console's own.
     viewer fn ssh_keys() -> Vec<SshKey>;

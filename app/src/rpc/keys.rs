@@ -31,7 +31,7 @@ calls! {
     operator fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> keys::HistoryPage;
 
     /// Reads a key from each member separately.
-    operator fn read_from_members(cluster: ClusterId, key: keys::Key) -> keys::ReplicationCheck = "every_member";
+    operator fn read_from_members(cluster: ClusterId, key: keys::Key) -> keys::ReplicationCheck;
 
     /// Writes a key unless it has changed since it was read.
     operator fn put_key(cluster: ClusterId, put: keys::PutKey) -> keys::EditResult;
@@ -89,7 +89,7 @@ calls! {
     operator fn import_diff(cluster: ClusterId, file: KeyFileId, key: keys::Key) -> keys::ValueDiff;
 
     /// Deletes a stored file before it expires.
-    operator fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> () = "drop_key_file";
+    operator fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> ();
 
     /// Returns the value diff for one key of a comparison.
     operator fn compare_values(cluster: ClusterId, query: keys::CompareValueQuery) -> keys::ValueDiff;

@@ -8,13 +8,13 @@ use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings
 
 calls! {
     /// Queries etcd for the largest and most frequently written prefixes.
-    viewer fn get_key_usage(id: ClusterId) -> KeyUsage = "key_usage";
+    viewer fn get_key_usage(id: ClusterId) -> KeyUsage;
 
     /// Compares the hashes of the members' key-value stores.
     operator fn consistency_check(id: ClusterId) -> ConsistencyReport;
 
     /// The defragmentation schedule, if there is one.
-    viewer fn get_defrag_schedule(id: ClusterId) -> Option<DefragSchedule> = "defrag_schedule";
+    viewer fn get_defrag_schedule(id: ClusterId) -> Option<DefragSchedule>;
 
     /// Creates or replaces the defragmentation schedule.
     operator fn set_defrag_schedule(id: ClusterId, settings: DefragSettings) -> DefragSchedule;

@@ -14,5 +14,5 @@ calls! {
     admin fn test_single_sign_on(
         settings: oidc::OidcSettings,
         client_secret: Option<SecretInput>,
-    ) -> oidc::OidcTestResult = "try_single_sign_on";
+    ) -> oidc::OidcTestResult;
 }

@@ -21,7 +21,7 @@ calls! {
     admin fn keys_from_snapshot(id: ClusterId, take: snapshots::ExtractKeysRequest) -> keys::KeyFile;
 
     /// Starts a restore drill on the console or on a host.
-    operator fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> snapshots::Drill = "drill";
+    operator fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> snapshots::Drill;
 
     operator fn cancel_drill(id: DrillId) -> ();
 

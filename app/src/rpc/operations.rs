@@ -38,5 +38,5 @@ calls! {
     viewer fn operation(id: OperationId) -> OperationDetail;
 
     /// Applies a user action such as cancel, retry, skip, roll back or finish manually.
-    operator fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary = "steer";
+    operator fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary;
 }

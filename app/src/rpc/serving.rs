@@ -4,5 +4,5 @@ use super::wire::calls;
 use quorate_domain::auth::serving::ServingInfo;
 
 calls! {
-    viewer fn get_serving() -> ServingInfo = "serving";
+    viewer fn get_serving() -> ServingInfo;
 }

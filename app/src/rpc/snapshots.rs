@@ -48,7 +48,7 @@ calls! {
         cluster: Option<ClusterId>,
         state: Option<snapshots::SnapshotState>,
         after: Option<snapshots::SnapshotCursor>,
-    ) -> Vec<snapshots::Snapshot> = "snapshots";
+    ) -> Vec<snapshots::Snapshot>;
 
     viewer fn snapshot(id: SnapshotId) -> snapshots::Snapshot;
 

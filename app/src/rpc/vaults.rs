@@ -45,5 +45,5 @@ calls! {
     admin fn delete_vault(id: VaultId) -> ();
 
     /// Writes, reads and deletes a test object. A failure is reported in the `problem` field of the response.
-    admin fn test_vault(id: VaultId) -> snapshots::Vault = "try_vault";
+    admin fn test_vault(id: VaultId) -> snapshots::Vault;
 }

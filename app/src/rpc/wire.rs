@@ -19,17 +19,16 @@ use crate::error::AppError;
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
 use serde::de::DeserializeOwned;
 
-/// Declares calls, as `role fn name(arguments) -> Output;`. The endpoint is `/rpc/name`, unless `= "other"` follows the
-/// output. The role is `anyone`, or the lowest role that the server accepts. A test compares it with the server's permit.
+/// Declares calls, as `role fn name(arguments) -> Output;`. The endpoint is `/rpc/name`. The role is `anyone`, or the
+/// lowest role that the server accepts. A test compares it with the server's permit.
 ///
 /// Each call becomes an async function for pages, a method of the trait `Calls` for the server, and an [`Endpoint`].
 /// All serialization is compiled here, so that a change in the server does not compile it again.
 macro_rules! calls {
     (@path $name:ident) => { concat!("/rpc/", stringify!($name)) };
-    (@path $name:ident $endpoint:literal) => { concat!("/rpc/", $endpoint) };
     ($(
         $(#[$doc:meta])*
-        $role:ident fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty $(= $endpoint:literal)?;
+        $role:ident fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty;
     )*) => {
         $(
             $(#[$doc])*
@@ -39,7 +38,7 @@ macro_rules! calls {
                 struct Input { $($arg: $type),* }
 
                 let body = serde_json::to_string(&Input { $($arg),* });
-                let (ok, text) = super::wire::post(calls!(@path $name $($endpoint)?), stringify!($role), body).await?;
+                let (ok, text) = super::wire::post(calls!(@path $name), stringify!($role), body).await?;
                 super::decode_response(ok, &text)
             }
 
@@ -63,7 +62,7 @@ macro_rules! calls {
         #[cfg(feature = "ssr")]
         pub(super) static ENDPOINTS: &[super::Endpoint] = &[$(
             super::Endpoint {
-                path: calls!(@path $name $($endpoint)?),
+                path: calls!(@path $name),
                 role: stringify!($role),
                 arguments: &[$((stringify!($arg), stringify!($type))),*],
                 start: |backend, body| {

@@ -37,7 +37,7 @@ impl Calls for RequestContext {
         Ok(())
     }
 
-    async fn log_in(&self, name: String, password: SecretInput, next: String) -> Result<LoginStep, Problem> {
+    async fn login(&self, name: String, password: SecretInput, next: String) -> Result<LoginStep, Problem> {
         let known_browser = self.session.known_browser().await?;
         // A form that is posted without WebAssembly has not trimmed the name.
         let outcome =
@@ -55,7 +55,7 @@ impl Calls for RequestContext {
         Ok(step)
     }
 
-    async fn log_out(&self) -> Result<(), Problem> {
+    async fn logout(&self) -> Result<(), Problem> {
         if let Some(actor) = &self.actor {
             self.console.auth.logout(actor).await?;
         }

@@ -2,12 +2,12 @@
 
 use super::RequestContext;
 use async_trait::async_trait;
-use quorate_app::rpc::hosts::{Calls, ConnectionOptions, HostPage};
+use quorate_app::rpc::hosts::{Calls, ConnectionOptions, HostPage, HostSettings};
 use quorate_app::session::SecretInput;
 use quorate_core::act;
 use quorate_domain::hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa};
 use quorate_domain::hosts::ssh_key::SshKey;
-use quorate_domain::hosts::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost};
+use quorate_domain::hosts::{ConsoleKey, HostSummary, KeyInstallResult, NewHost};
 use quorate_domain::{HostCaId, HostId, HostTaskId, Problem, SshKeyId};
 
 #[async_trait]
@@ -83,15 +83,12 @@ impl Calls for RequestContext {
     async fn edit_host(
         &self,
         id: HostId,
-        name: String,
-        target: String,
-        jump: Option<HostId>,
-        key: Option<SshKeyId>,
-        elevation: Elevation,
+        settings: HostSettings,
         sudo_password: Option<SecretInput>,
     ) -> Result<(), Problem> {
         let permit = self.authorize::<act::ManageHosts>().await?;
         let sudo_password = sudo_password.map(SecretInput::into_secret);
+        let HostSettings { name, target, jump, key, elevation } = settings;
         let edit = quorate_core::hosts::HostEdit { name, target, jump, key, elevation, sudo_password };
         self.console.hosts.edit_host(&permit, &id, edit).await?;
         Ok(())

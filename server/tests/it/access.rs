@@ -443,7 +443,8 @@ async fn only_the_login_functions_answer_without_a_session() {
             open.insert(name);
         }
     }
-    assert_eq!(open, BTreeSet::from(["login", "login_offer", "setup", "invite", "setup_needed", "session"]));
+    let expected = ["login", "login_options", "redeem_setup", "redeem_invite", "setup_needed", "current_session"];
+    assert_eq!(open, BTreeSet::from(expected));
 }
 
 /// Sends the table's requests to a real cluster and user. Requests for other objects fail, and are not covered.

@@ -245,7 +245,7 @@ async fn passwd_changes_the_password_of_a_running_console_and_ends_the_sessions(
         let fields = format!("name=anna&password={}", password.replace(' ', "+"));
         rpc("login", fields.into()).await.status()
     };
-    let current_session = async || rpc("session", json!({})).await.json::<Value>().await.expect("json");
+    let current_session = async || rpc("current_session", json!({})).await.json::<Value>().await.expect("json");
     assert_eq!(log_in(PASSWORD).await, StatusCode::OK);
     assert_eq!(current_session().await["name"], "anna");
 

@@ -2,8 +2,6 @@
 //! and never edited. `docs/testing.md` explains how to add a release.
 
 mod data;
-mod interface;
-mod openapi;
 
 use std::path::{Path, PathBuf};
 

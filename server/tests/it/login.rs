@@ -15,14 +15,15 @@ async fn setup_code_creates_exactly_one_admin() {
     let app = App::start().await;
     let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user yet").code;
     let browser = app.browser();
-    let wrong =
-        browser.form("setup", &[("code", "aaaa-bbbb-cccc-dddd"), ("name", "anna"), ("password", PASSWORD)]).await;
+    let wrong = browser
+        .form("redeem_setup", &[("code", "aaaa-bbbb-cccc-dddd"), ("name", "anna"), ("password", PASSWORD)])
+        .await;
     assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
-    let weak = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", "password1234")]).await;
+    let weak = browser.form("redeem_setup", &[("code", &code), ("name", "anna"), ("password", "password1234")]).await;
     assert_eq!(weak.status(), StatusCode::UNPROCESSABLE_ENTITY, "weak password");
     let fields = [("code", code.as_str()), ("name", "anna"), ("password", PASSWORD)];
-    let (first, second) = tokio::join!(browser.form("setup", &fields), async {
-        app.browser().form("setup", &[("code", &code), ("name", "otto"), ("password", PASSWORD)]).await.status()
+    let (first, second) = tokio::join!(browser.form("redeem_setup", &fields), async {
+        app.browser().form("redeem_setup", &[("code", &code), ("name", "otto"), ("password", PASSWORD)]).await.status()
     });
     let successes = [first.status(), second].iter().filter(|status| **status == StatusCode::OK).count();
     assert_eq!(successes, 1, "exactly one concurrent setup succeeds");
@@ -35,7 +36,7 @@ async fn setup_code_expires_after_half_an_hour() {
     let app = App::start().await;
     let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user yet").code;
     app.clock.advance(30 * 60 * 1000 + 1);
-    let late = app.browser().form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
+    let late = app.browser().form("redeem_setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
     assert_eq!(late.status(), StatusCode::UNPROCESSABLE_ENTITY);
 }
 
@@ -121,7 +122,8 @@ async fn login_rotates_the_session_id_and_logout_ends_the_session() {
     let new_cookie = cookie_pair(&second);
     assert_ne!(old_cookie, new_cookie);
     let session_for = async |cookie: &str| {
-        let request = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", cookie);
+        let request =
+            app.browser().client.post(app.url("/rpc/current_session")).json(&json!({})).header("cookie", cookie);
         request.send().await.expect("session").json::<Value>().await.expect("json")
     };
     assert_eq!(session_for(&old_cookie).await, Value::Null);
@@ -145,7 +147,8 @@ async fn reauthentication_rotates_the_session_id_and_keeps_streams_open() {
     assert!(!new_cookie.starts_with(&old_cookie), "{new_cookie}");
     assert!(new_cookie.contains("HttpOnly") && new_cookie.contains("Path=/"), "{new_cookie}");
     assert_eq!(browser.call("enrol", json!({})).await, StatusCode::OK);
-    let stolen = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
+    let stolen =
+        app.browser().client.post(app.url("/rpc/current_session")).json(&json!({})).header("cookie", &old_cookie);
     let stolen: Value = stolen.send().await.expect("session").json().await.expect("json");
     assert_eq!(stolen, Value::Null);
     let listed_after = browser.rpc_json("own_sessions", json!({})).await;
@@ -168,7 +171,8 @@ async fn late_request_with_a_rotated_session_id_does_not_overwrite_the_new_cooki
     let old_cookie = cookie_pair(&response);
     browser.reauthenticate().await;
     // Simulate a request that this browser sent earlier and that is handled only now.
-    let late = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
+    let late =
+        app.browser().client.post(app.url("/rpc/current_session")).json(&json!({})).header("cookie", &old_cookie);
     let late = late.send().await.expect("session");
     assert!(!late.headers().contains_key("set-cookie"), "{:?}", late.headers());
 
@@ -265,9 +269,9 @@ async fn invitation_code_sets_a_password_and_is_single_use() {
     let code = code["code"].expect_str().to_uppercase();
     let fields = [("code", code.as_str()), ("password", "river glass mint oak")];
     let browser = app.browser();
-    assert_eq!(browser.form("invite", &fields).await.status(), StatusCode::OK);
+    assert_eq!(browser.form("redeem_invite", &fields).await.status(), StatusCode::OK);
     assert_eq!(browser.user_name().await.as_deref(), Some("nora"));
-    assert_eq!(app.browser().form("invite", &fields).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(app.browser().form("redeem_invite", &fields).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
 }
 
 #[tokio::test(flavor = "multi_thread")]

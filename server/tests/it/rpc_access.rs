@@ -34,6 +34,7 @@ impl Samples {
             "NewCredentials" => {
                 json!({"ca": "", "certificate": "", "key": "", "passphrase": "", "user": "", "password": ""})
             }
+            "HostSettings" => json!({"name": "", "target": "", "elevation": "root"}),
             "NewVault" => json!({"name": "", "place": {"kind": "local", "directory": "nowhere"}}),
             "ExtractKeysRequest" => json!({"cluster": "c-none"}),
             "KeyQuery" => json!({"limit": 1}),

@@ -168,7 +168,8 @@ async fn each_login_step_rotates_the_session_id() {
     let finished = browser.form("finish_login", &[("code", &totp_code(&app, &key, 0)), ("next", "/")]).await;
     assert_eq!(finished.status(), StatusCode::OK);
     assert_ne!(pending_cookie, cookie_pair(&finished));
-    let request = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", pending_cookie);
+    let request =
+        app.browser().client.post(app.url("/rpc/current_session")).json(&json!({})).header("cookie", pending_cookie);
     let session: Value = request.send().await.expect("response").json().await.expect("json");
     assert_eq!(session, Value::Null);
 }
@@ -221,7 +222,7 @@ async fn admin_can_reset_a_second_factor_but_an_invitation_cannot_bypass_it() {
     app.clock.advance(5 * 60 * 1000);
     let fields = [("code", link["code"].expect_str()), ("password", "river glass mint oak")];
     let browser = app.browser();
-    let step: Value = browser.form("invite", &fields).await.json().await.expect("json");
+    let step: Value = browser.form("redeem_invite", &fields).await.json().await.expect("json");
     assert_eq!((step, browser.user_name().await), (json!("code"), None), "the code is still required");
     assert_eq!(enter_code(&browser, &key, 0).await, StatusCode::OK);
     assert!(enrolled_browser.user_name().await.is_none());

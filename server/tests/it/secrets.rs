@@ -48,7 +48,7 @@ async fn secrets_do_not_appear_in_logs_responses_or_data_directory_files() {
 
     let code = app.console.auth.issue_setup_code().await.expect("code").expect("no user").code;
     let admin = app.browser();
-    admin.form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
+    admin.form("redeem_setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
     markers.extend([PASSWORD, code.as_str()]);
     app.browser().log_in("anna", markers[0]).await;
     app.browser().log_in(markers[0], "typed into the wrong field").await;

@@ -121,7 +121,7 @@ async fn service_user_does_not_complete_the_initial_setup() {
     assert!(app.console.auth.setup_needed().await.expect("read"), "setup needs a user who can log in");
     let code = app.console.auth.issue_setup_code().await.expect("read").expect("code").code;
     let browser = app.browser();
-    let created = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
+    let created = browser.form("redeem_setup", &[("code", &code), ("name", "anna"), ("password", PASSWORD)]).await;
     assert_eq!(created.status(), StatusCode::OK);
     assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
     assert!(!app.console.auth.setup_needed().await.expect("read"));

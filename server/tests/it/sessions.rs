@@ -97,7 +97,7 @@ async fn invitation_is_renewed_or_withdrawn_and_a_deleted_user_loses_access() {
     admin.reauthenticate().await;
     let second = admin.rpc_json("reset_password", json!({"user": nora})).await;
     let redeem = async |code: &str| {
-        app.browser().form("invite", &[("code", code), ("password", "river glass mint oak")]).await.status()
+        app.browser().form("redeem_invite", &[("code", code), ("password", "river glass mint oak")]).await.status()
     };
     assert_eq!(redeem(&first).await, StatusCode::UNPROCESSABLE_ENTITY, "superseded code");
     assert_eq!(admin.call("delete_user", json!({"user": nora})).await, StatusCode::OK);
@@ -282,6 +282,6 @@ async fn soak_failed_logins_with_many_unknown_names_from_one_address_do_not_thro
     }
     let code = [("code", "aaaa-bbbb-cccc-dddd"), ("password", "river glass mint oak")];
     for _ in 0..8 {
-        assert_eq!(app.browser().form("invite", &code).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
+        assert_eq!(app.browser().form("redeem_invite", &code).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
     }
 }

@@ -22,8 +22,8 @@ pub fn location(response: &Response) -> String {
 
 /// Returns the reason why the last single sign-on failed in this browser.
 pub async fn sign_on_error(browser: &Browser<'_>) -> String {
-    let offer = browser.rpc_json("login_offer", json!({})).await;
-    let text = |key: &str| offer["refused"][key].as_str().unwrap_or_default().to_owned();
+    let offer = browser.rpc_json("login_options", json!({})).await;
+    let text = |key: &str| offer["sso_error"][key].as_str().unwrap_or_default().to_owned();
     format!("{} {}", text("title"), text("detail"))
 }
 
@@ -343,7 +343,7 @@ async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() 
     let local = app.user_id("local").await;
     assert!(app.console.auth.reset_password(&permit, &local).await.is_err());
     let fields = [("code", code.as_str()), ("password", "river glass mint oak")];
-    let redeemed = app.browser().form("invite", &fields).await;
+    let redeemed = app.browser().form("redeem_invite", &fields).await;
     assert_eq!(redeemed.status(), StatusCode::FORBIDDEN);
     let reason = redeemed.text().await.expect("text");
     assert!(reason.contains("single sign-on") && reason.contains("withdraw the invitation"), "{reason}");
@@ -353,7 +353,11 @@ async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() 
         OidcSettings { enabled: false, passwords: PasswordLoginPolicy::Admins, ..oidc_settings(&provider.issuer) };
     save_oidc_settings(&app, settings).await;
     assert_eq!(app.browser().log_in("local", PASSWORD).await.status(), StatusCode::OK, "SSO is disabled");
-    assert_eq!(app.browser().form("invite", &fields).await.status(), StatusCode::OK, "the code was not consumed");
+    assert_eq!(
+        app.browser().form("redeem_invite", &fields).await.status(),
+        StatusCode::OK,
+        "the code was not consumed"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -403,7 +403,7 @@ async fn stale_provider_login_does_not_count_as_reauthentication() {
         }
         fixture.provider.set(|behavior| behavior.claims = claims);
         let target = location(&browser.cross_site_get(&callback_url).await);
-        let session = browser.rpc_json("session", json!({})).await;
+        let session = browser.rpc_json("current_session", json!({})).await;
         let reauthenticated = !session["reauthenticated_until"].is_null();
         assert_eq!(
             (target.as_str(), reauthenticated),
@@ -478,7 +478,7 @@ async fn provider_without_auth_time_falls_back_to_a_second_factor() {
     let key = enrollment["key"].expect_str();
     assert_eq!(browser.call("confirm_enrolment", json!({"code": totp_code(app, key, 0)})).await, StatusCode::OK);
     let reauthenticated = async || {
-        let session = browser.rpc_json("session", json!({})).await;
+        let session = browser.rpc_json("current_session", json!({})).await;
         !session["reauthenticated_until"].is_null()
     };
     assert!(!reauthenticated().await, "the provider alone does not re-authenticate");

@@ -27,7 +27,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
     let auth_url = location(&browser.page("/login/oidc").await);
     assert_eq!(location(&browser.cross_site_get(&provider_user_agent.log_in(&auth_url, "anna").await).await), "/");
     assert_eq!(try_protected_action(&browser).await, StatusCode::FORBIDDEN, "the login has no auth_time");
-    let session = browser.rpc_json("session", json!({})).await;
+    let session = browser.rpc_json("current_session", json!({})).await;
     assert_eq!(session["password"], false, "{session}");
 
     let cross_site = browser.cross_site_get(&app.url("/login/oidc/again")).await;

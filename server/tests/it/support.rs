@@ -348,7 +348,7 @@ impl Browser<'_> {
 
     /// Returns the name of the logged-in user, or `None` without a session.
     pub async fn user_name(&self) -> Option<String> {
-        self.rpc_json("session", json!({})).await["name"].as_str().map(str::to_owned)
+        self.rpc_json("current_session", json!({})).await["name"].as_str().map(str::to_owned)
     }
 
     fn with_same_origin_headers(&self, request: RequestBuilder) -> RequestBuilder {

@@ -101,7 +101,7 @@ fn sidebar(path: Memo<String>, palette: Palette, shortcuts: Shortcuts) -> AnyVie
 fn user_menu(session: Session, shortcuts: Shortcuts) -> AnyView {
     let log_out = Callback::new(|()| {
         spawn_local(async move {
-            let _ = rpc::access::log_out().await;
+            let _ = rpc::access::logout().await;
             crate::pages::navigate_with_reload(routes::LOGIN);
         });
     });

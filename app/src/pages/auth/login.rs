@@ -24,8 +24,8 @@ use quorate_domain::auth::users::check_user_name;
 use quorate_domain::{Problem, Role};
 
 const LOGIN_ACTION: &str = "/rpc/login";
-const SETUP_ACTION: &str = "/rpc/setup";
-const INVITE_ACTION: &str = "/rpc/invite";
+const SETUP_ACTION: &str = "/rpc/redeem_setup";
+const INVITE_ACTION: &str = "/rpc/redeem_invite";
 
 #[component]
 pub(crate) fn Login() -> AnyView {
@@ -36,7 +36,7 @@ pub(crate) fn Login() -> AnyView {
         let (name, next) = (name.get_untracked(), next.get_untracked());
         let password = SecretInput::new(password.get_untracked());
         task.run(move || async move {
-            let step = rpc::access::log_in(name, password, next.clone()).await?;
+            let step = rpc::access::login(name, password, next.clone()).await?;
             navigate_with_reload(&routes::path_after_login(step, &next));
             Ok(())
         });

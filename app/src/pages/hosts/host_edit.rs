@@ -6,7 +6,7 @@ use crate::components::forms::{Field, Select, dialog_buttons, form};
 use crate::components::layout::Dialog;
 use crate::data::{BoxedView, memo};
 use crate::rpc;
-use crate::rpc::hosts::ConnectionOptions;
+use crate::rpc::hosts::{ConnectionOptions, HostSettings};
 use crate::session::SecretInput;
 use leptos::prelude::*;
 use quorate_domain::hosts::{Elevation, HostSummary};
@@ -95,7 +95,7 @@ fn edit_form(
         let secret = (elevation == Elevation::SudoPassword && !entered_password.is_empty())
             .then(|| SecretInput::new(entered_password));
         task.run(move || async move {
-            rpc::hosts::edit_host(id, name, target, jump, key, elevation, secret).await?;
+            rpc::hosts::edit_host(id, HostSettings { name, target, jump, key, elevation }, secret).await?;
             let _ = open.try_set(false);
             on_saved.try_run(());
             Ok(())

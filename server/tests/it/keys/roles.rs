@@ -242,6 +242,6 @@ async fn cluster_role_limits_the_ui_and_invalid_roles_are_reported() {
     fixture.app.console.auth.set_role(&permit, &user, Role::Admin).await.expect("role");
     let login = fixture.app.browser();
     assert_eq!(login.log_in("operator", PASSWORD).await.status(), StatusCode::OK);
-    let session = login.rpc_json("session", json!({})).await;
+    let session = login.rpc_json("current_session", json!({})).await;
     assert_eq!(session["clusters"], json!([{"cluster": fixture.cluster, "role": "viewer"}]));
 }
