@@ -1,6 +1,7 @@
 //! `quorate ctl` against a console with a cluster on loopback.
 
 mod faults;
+mod losses;
 
 use crate::support::{Api, App, assert_contains_all, until};
 use quorate_domain::Role;

@@ -42,17 +42,17 @@ fn health_tone(view: &ClusterView) -> Tone {
     match loss {
         _ if !view.unfenced.is_empty() || reason == HealthReason::Unreachable => Tone::Bad,
         Some(Severity::Critical) => Tone::Bad,
-        _ => view.attention_level().into(),
+        _ => view.health().level.into(),
     }
 }
 
 /// The health badge. Stale views and silenced alarms are labelled as such and use a neutral tone.
 pub(crate) fn health_cell(view: &ClusterView, stale_since: Option<Timestamp>, now: Timestamp) -> Cell {
-    let text = view.status_text();
+    let text = view.health().text;
     if let Some(since) = stale_since {
         return Cell::Badge { tone: Tone::Quiet, text: format!("Stale since {}: {text}", format::time(since)) };
     }
-    if view.attention_level() > HealthLevel::Unknown && view.is_health_silenced(now) {
+    if view.health().level > HealthLevel::Unknown && view.is_health_silenced(now) {
         return Cell::badge(Tone::Quiet, format!("Silenced: {text}"));
     }
     Cell::Badge { tone: health_tone(view), text }

@@ -21,7 +21,7 @@ pub fn select_page(
 ) -> (usize, Vec<ClusterView>) {
     // Sort by health, worst first. A silenced cluster ranks no worse than a cluster that was not polled yet.
     views.sort_by_cached_key(|view| {
-        let level = view.attention_level();
+        let level = view.health().level;
         Reverse(if view.is_health_silenced(now) { level.min(HealthLevel::Unknown) } else { level })
     });
     if let Some((column, descending)) = sort.filter(|(column, _)| *column < fleet_rows::COLUMNS.len()) {

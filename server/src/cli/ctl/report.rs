@@ -25,7 +25,7 @@ pub(super) async fn clusters(client: &Client, format: Format, selector: &Selecto
         versions.sort_unstable();
         versions.dedup();
         let members = view.members.len().to_string();
-        [view.name.clone(), members, versions.join(","), view.notes.labels.join(","), view.status_text()]
+        [view.name.clone(), members, versions.join(","), view.notes.labels.join(","), view.health().text]
     });
     let text = table(["NAME", "MEMBERS", "VERSION", "LABELS", "HEALTH"], rows);
     format.show(&views.iter().map(with_health).collect::<Vec<_>>(), &text)?;
@@ -37,7 +37,7 @@ pub(super) async fn status(client: &Client, format: Format, cluster: &str) -> Re
     let rows = view.members.iter().map(|member| member_row(&view, member));
     let members = table(["MEMBER", "ID", "ROLE", "VERSION", "SIZE", "LAG", "STATUS"], rows);
     let health = view.health();
-    format.show(&with_health(&view), &format!("{}: {}\n\n{members}", view.name, view.status_text()))?;
+    format.show(&with_health(&view), &format!("{}: {}\n\n{members}", view.name, health.text))?;
     if health.level == HealthLevel::Healthy {
         return Ok(());
     }

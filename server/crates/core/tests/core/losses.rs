@@ -186,9 +186,14 @@ async fn soak_members_that_a_script_has_removed_are_reported_until_that_is_accep
     fixture.clock.advance(5 * MINUTE);
     let finding = fixture.wait_for_loss(Code::ToleranceLost).await;
     assert_eq!((finding.severity, finding.fix.as_deref()), (Severity::Warning, Some("add_member")));
-    assert_eq!(fixture.view().await.health().level, HealthLevel::Healthy);
+    let has_level = async |level| fixture.view().await.health().level == level;
+    until(SETTLE_TIMEOUT, "the cluster is at risk", async || has_level(HealthLevel::AtRisk).await).await;
+    let metrics = fixture.console.render_metrics(None).unwrap();
+    assert!(metrics.contains(r#"level="at_risk"} 1"#), "{metrics}");
 
     fixture.accept(Code::ToleranceLost).await.unwrap();
+    assert_eq!(fixture.losses().await, []);
+    until(SETTLE_TIMEOUT, "the cluster is healthy", async || has_level(HealthLevel::Healthy).await).await;
     fixture.clock.advance(HOUR);
     assert_eq!(fixture.restart().await.losses().await, []);
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthLevel {
-    /// All members respond.
+    /// All members respond, and no loss or hazard is known.
     Healthy,
     /// The first poll has not finished.
     Unknown,
@@ -41,7 +41,7 @@ pub enum HealthReason {
     LearnerDown,
     /// A host that quorum recovery excluded is not fenced yet.
     Unfenced,
-    /// All members respond, but their data differs or is lost, a restart is not safe or the console cannot log in.
+    /// All members respond, but a loss is open, their data differs, a restart is not safe or the console cannot log in.
     Hazard,
     /// All members work according to their peers, but the console cannot reach some of them.
     MemberUnreachable,
@@ -100,21 +100,6 @@ impl ClusterView {
         Health { level: reason.level().max(HealthLevel::AtRisk), reason, text }
     }
 
-    /// The level by which pages color and sort the cluster.
-    pub fn attention_level(&self) -> HealthLevel {
-        let has_risk = self.loss.is_some() || !self.unfenced.is_empty();
-        self.health_reason().level().max(if has_risk { HealthLevel::AtRisk } else { HealthLevel::Healthy })
-    }
-
-    /// The health text for people. A cluster with a loss can be healthy by its level, but must not read as healthy.
-    pub fn status_text(&self) -> String {
-        let Health { reason, text, .. } = self.health();
-        match (&self.loss, text.split_once(": ")) {
-            (Some(loss), Some((_, voters))) if reason == HealthReason::Healthy => format!("{}: {voters}", loss.title),
-            _ => text,
-        }
-    }
-
     /// The condition that determines the health.
     pub fn health_reason(&self) -> HealthReason {
         let down = |m: &MemberView| m.reachability != Reachability::Answering && !m.is_working_unreachable();
@@ -132,7 +117,7 @@ impl ClusterView {
             HealthReason::LearnerDown
         } else if !self.unfenced.is_empty() {
             HealthReason::Unfenced
-        } else if !self.hazards.is_empty() {
+        } else if !self.hazards.is_empty() || self.loss.is_some() {
             HealthReason::Hazard
         } else if self.members.iter().any(MemberView::is_working_unreachable) {
             HealthReason::MemberUnreachable
@@ -198,7 +183,12 @@ impl ClusterView {
                 let learner = self.members.iter().find(|m| m.reachability != Reachability::Answering);
                 format!("Learner {} is unreachable", learner.map_or("", |m| m.name.as_str()))
             }
-            HealthReason::Hazard => format!("At risk: {healthy_voters_text}. {}", self.hazards.join("; ")),
+            HealthReason::Hazard => match &self.loss {
+                Some(loss) if self.hazards.is_empty() => {
+                    format!("{}: {healthy_voters_text}, can lose {}", loss.title, tolerance.tolerated_failures())
+                }
+                _ => format!("At risk: {healthy_voters_text}. {}", self.hazards.join("; ")),
+            },
             HealthReason::Unfenced => {
                 format!(
                     "Not fenced: {}; {healthy_voters_text}, can lose {}",
@@ -218,5 +208,25 @@ impl ClusterView {
             "no leader elected".to_owned()
         };
         format!("{reachable} of {} voters reachable, {cause}", tolerance.voters)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clusters::expected::LossSummary;
+    use crate::fixtures::cluster_with_voters;
+    use crate::monitoring::findings::Severity;
+
+    #[test]
+    fn open_loss_puts_a_cluster_at_risk_and_hides_no_failed_member() {
+        assert_eq!(cluster_with_voters(1, 1).health().level, HealthLevel::Healthy);
+
+        let loss = Some(LossSummary { severity: Severity::Warning, title: "Fault tolerance lost".into() });
+        let health = ClusterView { loss: loss.clone(), ..cluster_with_voters(1, 1) }.health();
+        assert_eq!((health.level, health.reason), (HealthLevel::AtRisk, HealthReason::Hazard));
+        assert_eq!(health.text, "Fault tolerance lost: 1 of 1 voters, can lose 0");
+
+        assert_eq!(ClusterView { loss, ..cluster_with_voters(3, 2) }.health().reason, HealthReason::VoterDown);
     }
 }

@@ -81,7 +81,7 @@ fn split_terms(text: &str) -> impl Iterator<Item = &str> {
 /// Returns a cluster's lowercase search text: name, health, labels, versions, members, URLs and hosts. `hosts` maps
 /// host IDs to names.
 pub fn search_text(view: &ClusterView, now: Timestamp, hosts: &[(crate::ids::HostId, String)]) -> String {
-    let mut text = format!("{} {}", view.name, view.status_text());
+    let mut text = format!("{} {}", view.name, view.health().text);
     let mut add = |term: &str| {
         text.push(' ');
         text.push_str(term);
