@@ -41,7 +41,6 @@ pub(super) enum UserCommand {
     /// List users: name, role, cluster roles, second factor, state, account type
     List,
     /// Set a user's password and end the user's sessions
-    #[command(visible_alias = "set-password")]
     Passwd {
         /// Login name
         #[arg(long)]

@@ -48,6 +48,6 @@ async fn user_commands_manage_and_recover_accounts() {
     run_ok(&["add-service", "bot", "operator"]);
     assert!(run_ok(&["list"]).contains("bot\toperator\t-\t-\tactive\tservice"));
     assert_fails(&user(&["passwd", "--name", "bot", "--password-stdin"]), "service account");
-    let set_password = ["user", "set-password", "--name", "anna", "--password-stdin"];
+    let set_password = ["user", "passwd", "--name", "anna", "--password-stdin"];
     assert_ok(&run_with_stdin(dir.path(), &set_password, "river glass mint oak"));
 }
