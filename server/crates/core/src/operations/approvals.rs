@@ -297,7 +297,7 @@ async fn already_decided_error(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError
 /// Whether `plan` is still the plan that the request shows.
 fn matches_reviewed_plan(plan: &Plan, row: &ApprovalRow) -> Result<bool, CoreError> {
     let view: PlanView = parse_stored_json(&row.view)?;
-    Ok(plan.matches_review(&row.request.digest, &view))
+    Ok(plan.digest() == row.request.digest || (view.digest == row.request.digest && plan.is_covered_by(&view)))
 }
 
 fn parse_stored_json<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, CoreError> {

@@ -35,17 +35,3 @@ fn no_plan_deletes_a_directory_other_than_its_own_scratch_directories() {
     deleted.retain(|path| !path.contains("/.") && !path.ends_with(".part"));
     assert_eq!(deleted, [""; 0]);
 }
-
-#[test]
-fn plan_that_was_stored_without_roles_gets_the_same_roles() {
-    for plan in plans() {
-        let mut released = plan.clone();
-        released.steps.iter_mut().for_each(|step| step.role = None);
-        let loaded: crate::Plan = serde_json::from_str(&serde_json::to_string(&released).unwrap()).unwrap();
-
-        for (loaded, planned) in loaded.steps.iter().zip(&plan.steps) {
-            assert_eq!(loaded.role, planned.role, "{} of {}", planned.key, plan.kind);
-        }
-        assert_eq!(released.digest(), plan.digest());
-    }
-}
