@@ -17,9 +17,6 @@ pub use names::{is_public_name, suggests_secret};
 /// The placeholder for text that is not shown.
 pub const HIDDEN: &str = "<hidden>";
 
-/// Replaces the runbook in a plan view that an earlier release stored with private text.
-pub const REMOVED_RUNBOOK: &str = "echo 'This runbook was removed because it could contain passwords' >&2; exit 1\n";
-
 /// Returns the visible form of the value of a setting or variable.
 pub fn redact_setting(name: &str, value: &str) -> String {
     if value.is_empty() || is_public_name(name) { redact_message(value) } else { HIDDEN.to_owned() }

@@ -279,8 +279,7 @@ pub enum Effect {
     },
     SshKey(SshKeyWork),
     Pki(PkiWork),
-    /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.
-    #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
+    /// Updates the cluster in the console's inventory.
     UpdateCluster(ClusterUpdate),
     /// Records a cleanup task that runs when the host is reachable again.
     #[serde(rename = "leave_host_task")]
@@ -310,7 +309,7 @@ pub struct NewCluster {
     /// The ID of the encrypted client credentials.
     #[serde(default)]
     pub access: Option<SecretId>,
-    /// Also create a daily snapshot schedule. Omitted when false, so that the digests of other plans do not change.
+    /// Also create a daily snapshot schedule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub daily_backup: bool,
     /// The other tools that were found on the hosts at adoption.

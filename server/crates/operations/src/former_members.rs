@@ -13,7 +13,7 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(2);
 
 /// The members with a registered host that stored plans name, once for each client URL. A plan that removes a member
-/// also names that member. The plans are read as JSON, so that those of earlier releases need no conversion.
+/// also names that member. The plans are searched as JSON, because many kinds of effect name members.
 pub fn members_in_plans(plans: &[String]) -> Vec<MemberTarget> {
     let mut members = Vec::new();
     for plan in plans {

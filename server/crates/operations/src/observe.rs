@@ -19,7 +19,6 @@ use quorate_etcd::{
 };
 use quorate_store::StoreError;
 use std::collections::BTreeMap;
-use std::slice::from_ref;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -82,8 +81,7 @@ impl Planner {
             return Ok(client);
         }
 
-        // Records from release 0.1.0 can contain a wildcard address, which `client_url` replaces.
-        let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
+        let url = member.client_url.clone();
         let (connection_mode, dial_url) = match member.loopback {
             true => (ConnectionMode::Ssh, format!("http://{LOOPBACK}:{}", split_url(&url)?.1)),
             false => (cluster.reach, url.clone()),

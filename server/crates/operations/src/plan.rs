@@ -17,9 +17,6 @@ use quorate_domain::{ClusterId, HostId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Releases up to 0.3.0 wrote a file with private values under this suffix, and then completed it on the host.
-pub(crate) const LEGACY_STAGED_SUFFIX: &str = ".quorate-edit";
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
     #[serde(rename = "place")]
@@ -100,7 +97,6 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_clusters: Vec<ClusterId>,
     pub hosts: Vec<HostId>,
-    #[serde(deserialize_with = "role::deserialize_steps")]
     pub steps: Vec<Step>,
     pub checks: Vec<Check>,
     pub warnings: Vec<String>,

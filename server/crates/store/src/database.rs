@@ -2,6 +2,8 @@
 
 pub(crate) mod backup;
 pub(crate) mod cells;
+mod columns;
+mod conversion;
 pub(crate) mod data_dir;
 mod host_text;
 pub(crate) mod migrations;

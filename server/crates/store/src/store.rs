@@ -98,6 +98,7 @@ impl Store {
             Self(Arc::new(Inner { file, cipher: Arc::new(cipher), readers, writer, ranges: RangeCache::default() }));
         if run_migrations {
             Box::pin(store.clean_host_text()).await?;
+            Box::pin(store.convert_stored_json()).await?;
         }
         drop(lock);
         Ok(store)

@@ -2,11 +2,12 @@
 
 use super::releases;
 use crate::second_factor::totp_code;
-use crate::support::{Api, App, send_json};
+use crate::support::{Api, App, open_store, send_json};
 use crate::webhook::assert_signed;
 use quorate_core::Actor;
 use quorate_core::clock::TestClock;
 use quorate_domain::{Scope, Timestamp};
+use quorate_operations::plan::{Plan, StepRole};
 use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION, etcd_binary};
 use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
@@ -106,6 +107,7 @@ fn assert_json_includes(actual: &Value, expected: &Value, json_path: &str) {
 }
 
 struct ReleaseFixture {
+    release: PathBuf,
     app: App,
     api: Api,
     expected: RecordedReleaseData,
@@ -128,7 +130,7 @@ impl ReleaseFixture {
         run(Command::new("tar").arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(directory.path()));
         let app = App::open(directory, TestClock::new(Timestamp(expected.now)), |_| {}).await;
         let api = Api::new(app.address, &expected.token);
-        Self { app, api, expected, scratch: tempfile::tempdir().unwrap() }
+        Self { release: release.to_owned(), app, api, expected, scratch: tempfile::tempdir().unwrap() }
     }
 
     async fn download(&self, path: &str) -> Vec<u8> {
@@ -238,8 +240,25 @@ impl ReleaseFixture {
         child
     }
 
+    /// Returns the ID of a request that can be approved. The digest of release 0.1.0 covered step titles, so its
+    /// request must start nothing, and is made again.
+    async fn approvable_request(&self, approver: &Api) -> String {
+        let approval = &self.expected.approval;
+        if !self.release.ends_with("0.1.0") {
+            return approval.clone();
+        }
+
+        let approve = format!("/approvals/{approval}/approve");
+        let (status, problem) = approver.try_post(&approve, json!({"reason": "reviewed"})).await;
+        assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+        let plan = &problem["plan"];
+        let again =
+            json!({"kind": plan["kind"], "params": plan["params"], "digest": plan["digest"], "reason": "again"});
+        self.api.post("/operations", again).await["request"].as_str().unwrap().to_owned()
+    }
+
     async fn assert_pending_work_completes(&self) {
-        let RecordedReleaseData { cluster, paused_import, paused_install, approval, .. } = &self.expected;
+        let RecordedReleaseData { cluster, paused_import, paused_install, .. } = &self.expected;
         let keys = format!("/clusters/{cluster}/keys");
         let value = async |key: &str| self.download(&format!("{keys}/value/raw?key={key}")).await;
 
@@ -248,6 +267,7 @@ impl ReleaseFixture {
         assert_eq!(value("/imported/a").await, b"imported value");
 
         let approver = Api::new(self.app.address, &self.expected.approver_token);
+        let approval = self.approvable_request(&approver).await;
         let started = approver.post(&format!("/approvals/{approval}/approve"), json!({"reason": "reviewed"})).await;
         approver.wait_until_done(started["operation"].as_str().unwrap()).await;
         assert_eq!(self.api.get(&format!("{keys}?prefix=/old/")).await["entries"], json!([]));
@@ -264,15 +284,28 @@ impl ReleaseFixture {
         assert_eq!(self.api.get(&format!("/operations/{paused_install}")).await["summary"]["state"], "handed_over");
     }
 
+    /// Asserts that every stored plan is readable, and that the paused install has got the roles of its steps.
+    async fn assert_plans_are_converted(&self, data_dir: &Path) {
+        let store = open_store(data_dir).await;
+        for summary in self.expected.responses["/operations"].as_array().unwrap() {
+            let id = summary["id"].as_str().unwrap();
+            let row = store.operation(&id.parse().unwrap()).await.unwrap().unwrap();
+            let plan: Plan = serde_json::from_str(&row.plan_json).unwrap();
+            assert_eq!(plan.steps_with(StepRole::Start).count(), usize::from(id == self.expected.paused_install));
+        }
+        store.close().await;
+    }
+
     /// Restores the console backup and then rotates its master key, which shows that every stored secret can be
     /// decrypted.
-    fn assert_console_backup_restores(&self) {
+    async fn assert_console_backup_restores(&self) {
         let (restored, key) = (self.scratch.path().join("restored"), self.app.data_dir().join("master.key"));
         let from = self.expected.console_backup.to_str().unwrap();
         quorate(&restored, &["restore", "--from", from, "--key", key.to_str().unwrap()]);
         quorate(&restored, &["audit", "verify", "--from-anchor", &self.expected.audit_head]);
         let rotated = quorate(&restored, &["secrets", "rotate"]);
         assert!(rotated.contains(&format!(" {} values", self.expected.encrypted_values)), "{rotated}");
+        self.assert_plans_are_converted(&restored).await;
     }
 }
 
@@ -296,7 +329,8 @@ async fn assert_data_opens_intact(releases: &[PathBuf]) {
         fixture.assert_new_console_discovers_the_snapshots().await;
         fixture.assert_metric_history_unchanged().await;
         fixture.assert_login_with_second_factor().await;
-        fixture.assert_console_backup_restores();
+        fixture.assert_plans_are_converted(&fixture.app.data_dir()).await;
+        fixture.assert_console_backup_restores().await;
         fixture.assert_continuous_backup_builds_a_snapshot().await;
         let _etcd = fixture.start_etcd().await;
         fixture.assert_pending_work_completes().await;

@@ -282,9 +282,7 @@ mod tests {
 
     #[test]
     fn systemd_cluster_supports_every_operation_that_applies_to_its_tls_mode() {
-        let from_release_0_1_0 =
-            Layout { conf: String::new(), unmanaged_reason: "its settings are flags".into(), ..Layout::default() };
-        let layouts = [Layout::default(), from_release_0_1_0];
+        let layouts = [Layout::default(), Layout { conf: String::new(), ..Layout::default() }];
         assert_eq!(unavailable_kinds(&cluster(Scheme::Http, &layouts)), [K::RenewCertificates, K::RotateCa]);
         let tls = cluster(Scheme::Https, &layouts);
         assert_eq!(unavailable_kinds(&tls), [K::EnableTls, K::RenewCertificates]);

@@ -139,11 +139,9 @@ impl Layout {
         Self { manager: Some(manager), ..Self::unmanaged(reason) }
     }
 
-    /// Why discovery could not read the unit's configuration. A reason without a `conf` path is ignored: release 0.1.0
-    /// stored such reasons for units that use environment variables or flags, which are supported now.
+    /// Why discovery could not read the member's configuration.
     pub(super) fn unreadable_config_reason(&self) -> Option<&str> {
-        ((!self.conf.is_empty() || self.is_plain_container()) && !self.unmanaged_reason.is_empty())
-            .then_some(&self.unmanaged_reason)
+        Some(self.unmanaged_reason.as_str()).filter(|reason| !reason.is_empty())
     }
 
     fn reason(&self) -> String {

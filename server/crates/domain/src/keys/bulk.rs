@@ -172,7 +172,7 @@ pub struct KeyFile {
     pub origin: String,
     /// Expiry time.
     pub until: Timestamp,
-    /// How the upload was parsed. Absent for files that the console wrote and for uploads to release 0.1.0.
+    /// How the upload was parsed. Absent if that is unknown, and for files that the console wrote.
     #[serde(default)]
     pub parsed: Option<ParseReport>,
 }

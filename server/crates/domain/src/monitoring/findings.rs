@@ -104,7 +104,7 @@ pub struct Finding {
     pub subject: String,
     /// `problem`, `impact`, `advice` and `details` as one text.
     pub evidence: String,
-    /// What is wrong. Empty in an alert from before version 0.7.
+    /// What is wrong.
     #[serde(default)]
     pub problem: String,
     /// The effect on clients; empty if none is known.

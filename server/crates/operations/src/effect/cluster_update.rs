@@ -86,20 +86,3 @@ impl ClusterUpdate {
         format!("update the inventory: {}", changes.into_iter().flatten().collect::<Vec<_>>().join("; "))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn deserializes_effects_from_release_0_1_0() {
-        for (stored, action) in [
-            (json!({"record_members": {"members": []}}), ClusterUpdate::members(Vec::new())),
-            (json!({"record_quota": {"quota": "7"}}), ClusterUpdate::quota(JsonU64(7))),
-            (json!({"record_token": {"token": "t"}}), ClusterUpdate::token("t")),
-        ] {
-            assert_eq!(serde_json::from_value::<Effect>(stored).expect("an effect"), action.effect);
-        }
-    }
-}

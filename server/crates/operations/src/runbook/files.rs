@@ -2,7 +2,7 @@
 
 use super::{here_document, remote_command_from_args};
 use crate::effect::Effect;
-use crate::plan::{LEGACY_STAGED_SUFFIX, Login, Step};
+use crate::plan::{Login, Step};
 use crate::shell::quote;
 use crate::steps::files::Ownership;
 use quorate_domain::redaction::{HIDDEN, RedactedChange};
@@ -16,9 +16,8 @@ pub(super) fn put(login: &Login, path: &str, ownership: &Ownership, change: &Red
 
     if change.keeps_hidden_values && change.after.contains(HIDDEN) {
         let owner = format!("{owner}:{group}");
-        let source = path.trim_end_matches(LEGACY_STAGED_SUFFIX);
         let old_lines = change.before.lines().count().to_string();
-        let merge = ["sh", "-c", MERGE_SCRIPT, "sh", path, &owner, &mode, source, &old_lines];
+        let merge = ["sh", "-c", MERGE_SCRIPT, "sh", path, &owner, &mode, &old_lines];
         let texts = format!("{}\n{}", change.before.strip_suffix('\n').unwrap_or(&change.before), change.after);
         return format!("{} {}", remote_command_from_args(login, &merge), here_document(&texts));
     }

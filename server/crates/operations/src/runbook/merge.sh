@@ -1,11 +1,11 @@
 #!/bin/sh
-# Writes the file $1 with owner $2 and mode $3, and takes each hidden value from the file $4.
-# The first $5 lines of the input are the old text, and the others are the new text.
+# Writes the file $1 with owner $2 and mode $3, and takes each hidden value from its current content.
+# The first $4 lines of the input are the old text, and the others are the new text.
 set -eu
 umask 077
 trap 'rm -f -- "$1.quorate-new"' EXIT
-cp --archive -- "$4" "$1.quorate-new"
-SOURCE=$4 LC_ALL=C awk -v old="$5" '
+cp --archive -- "$1" "$1.quorate-new"
+SOURCE=$1 LC_ALL=C awk -v old="$4" '
 function capture(first, last,    i, k, parts, part, rest, at) {
   count = 0
   if (last - first + 1 != lines) return 0

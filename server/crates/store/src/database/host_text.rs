@@ -2,17 +2,20 @@
 //! so it also covers a restored console backup. The audit log is left unchanged, because its records are chained.
 
 use crate::database::cells::RowExt;
-use crate::database::tx::{Query, RowReader};
+use crate::database::columns::{Column, stored_column};
+use crate::database::tx::RowReader;
 use crate::operations::private_plans::{edit_json, redact_plan_files};
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::operations::plan::DiffLine;
-use quorate_domain::redaction::{HIDDEN, REMOVED_RUNBOOK, RedactedChange, redact_file, redact_message};
+use quorate_domain::redaction::{HIDDEN, RedactedChange, redact_file, redact_message};
 use serde_json::{Value, json};
 use sqlx::Executor;
 
 /// The setting that names the pending stage: `rows`, then `pages`.
 const STAGE_SETTING: &str = "host_text_cleanup";
 const ACTION: &str = "removing passwords that an earlier release stored";
+/// Replaces the runbook in a plan view that an earlier release stored with private text.
+const REMOVED_RUNBOOK: &str = "echo 'This runbook was removed because it could contain passwords' >&2; exit 1\n";
 const UNLOCK_LOG: &str = "DROP TRIGGER operation_log_is_append_only_update";
 const LOCK_LOG: &str = "CREATE TRIGGER operation_log_is_append_only_update BEFORE UPDATE ON operation_log
 BEGIN
@@ -26,45 +29,20 @@ const HIDE_CONTINUED_VALUES: &str = "UPDATE operation_output SET text = ? WHERE 
         SELECT min(seq) FROM operation_output
         WHERE operation = head.operation AND host = head.host AND seq >= head.seq AND instr(text, ''': /')))";
 
-struct Column {
-    select_batch: fn() -> Query,
-    update_row: fn() -> Query,
-    /// Returns `None` if the cell needs no change.
-    clean: fn(&str) -> Option<String>,
-}
-
-macro_rules! column {
-    ($table:literal, $name:literal, $clean:expr) => {
-        Column {
-            select_batch: || {
-                sqlx::query(concat!(
-                    "SELECT rowid AS position, coalesce(",
-                    $name,
-                    ", '') AS cell FROM ",
-                    $table,
-                    " WHERE rowid > ? ORDER BY rowid LIMIT 100"
-                ))
-            },
-            update_row: || sqlx::query(concat!("UPDATE ", $table, " SET ", $name, " = ? WHERE rowid = ?")),
-            clean: $clean,
-        }
-    };
-}
-
 const COLUMNS: [Column; 12] = [
-    column!("hosts", "facts", |json| edit_json(json, clean_facts)),
-    column!("operations", "plan_json", |json| edit_json(json, clean_plan)),
-    column!("operations", "view_json", |json| edit_json(json, clean_view)),
-    column!("approvals", "view", |json| edit_json(json, clean_view)),
-    column!("operations", "reason", clean_message),
-    column!("operation_log", "detail", clean_message),
+    stored_column!("hosts", "facts", |json| edit_json(json, clean_facts)),
+    stored_column!("operations", "plan_json", |json| edit_json(json, clean_plan)),
+    stored_column!("operations", "view_json", |json| edit_json(json, clean_view)),
+    stored_column!("approvals", "view", |json| edit_json(json, clean_view)),
+    stored_column!("operations", "reason", clean_message),
+    stored_column!("operation_log", "detail", clean_message),
     // A line that starts with a prompt is the console's own command.
-    column!("operation_output", "text", |line| clean_message(line).filter(|_| !line.starts_with("$ "))),
-    column!("cluster_events", "text", clean_message),
-    column!("host_events", "text", clean_message),
-    column!("host_tasks", "problem", clean_message),
-    column!("alerts", "finding", |json| edit_json(json, clean_strings)),
-    column!("notification_queue", "alert", |json| edit_json(json, clean_strings)),
+    stored_column!("operation_output", "text", |line| clean_message(line).filter(|_| !line.starts_with("$ "))),
+    stored_column!("cluster_events", "text", clean_message),
+    stored_column!("host_events", "text", clean_message),
+    stored_column!("host_tasks", "problem", clean_message),
+    stored_column!("alerts", "finding", |json| edit_json(json, clean_strings)),
+    stored_column!("notification_queue", "alert", |json| edit_json(json, clean_strings)),
 ];
 
 impl Store {
@@ -111,26 +89,9 @@ impl Tx {
         self.execute(sqlx::query(HIDE_CONTINUED_VALUES).bind(HIDDEN), ACTION).await?;
         self.execute(sqlx::query(UNLOCK_LOG), ACTION).await?;
         for column in &COLUMNS {
-            self.clean_column(column).await?;
+            self.rewrite_column(column).await?;
         }
         self.execute(sqlx::query(LOCK_LOG), ACTION).await.map(drop)
-    }
-
-    async fn clean_column(&mut self, column: &Column) -> Result<()> {
-        let mut position = i64::MIN;
-        loop {
-            let rows = self.all((column.select_batch)().bind(position), ACTION).await?;
-            if rows.is_empty() {
-                return Ok(());
-            }
-
-            for row in rows {
-                position = row.cell("position")?;
-                if let Some(cleaned) = (column.clean)(row.cell("cell")?) {
-                    self.execute((column.update_row)().bind(cleaned).bind(position), ACTION).await?;
-                }
-            }
-        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! so that SQL can search it. If anything is hidden there, the complete plan is stored encrypted.
 
 use super::READ_ACTION;
+use crate::database::cells::RowExt;
 use crate::database::tx::RowReader;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
@@ -54,6 +55,20 @@ impl Store {
 }
 
 impl Tx {
+    /// Applies `edit` to every encrypted plan.
+    pub(crate) async fn edit_private_plans(&mut self, edit: fn(&mut Value)) -> Result<()> {
+        for row in self.all(sqlx::query("SELECT operation, key_id, sealed FROM operation_plans"), READ_ACTION).await? {
+            let operation: String = row.cell("operation")?;
+            let plan = self.decrypt(encryption_context(&operation), &encrypted_from_row(&row)?)?;
+            let Some(edited) = edit_json(plan.expose_secret(), edit) else { continue };
+
+            let encrypted = self.encrypt(encryption_context(&operation), &SecretString::from(edited))?;
+            let query = sqlx::query("UPDATE operation_plans SET key_id = ?, sealed = ? WHERE operation = ?");
+            self.execute(query.bind(encrypted.key_id).bind(encrypted.bytes).bind(operation), "saving a plan").await?;
+        }
+        Ok(())
+    }
+
     /// Stores a complete plan, unless its operation is done or rolled back.
     pub(crate) async fn insert_private_plan(&mut self, operation: &str, plan: &str) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(operation), &SecretString::from(plan))?;

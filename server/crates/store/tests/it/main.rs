@@ -8,6 +8,7 @@ mod approvals;
 mod audit_chain;
 mod certificates;
 mod clusters;
+mod conversion;
 mod crash;
 mod database_backup;
 mod encryption;

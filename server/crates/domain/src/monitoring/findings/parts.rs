@@ -69,12 +69,9 @@ fn pop_sentence(text: &mut String) -> Option<String> {
 }
 
 impl Finding {
-    /// What is wrong and what to do. An alert that an earlier release stored has no parts.
+    /// What is wrong and what to do.
     pub fn summary(&self) -> String {
-        match self.problem.is_empty() {
-            true => self.evidence.clone(),
-            false => join([&*self.problem, &self.impact, &self.advice]),
-        }
+        join([&*self.problem, &self.impact, &self.advice])
     }
 
     /// The summary and the most relevant lines of evidence, for a message.
@@ -222,10 +219,8 @@ impl Finding {
 
     /// Leaves only the names and times of differences.
     pub fn hide_values(&mut self) {
-        if !self.details.is_empty() {
-            self.details.iter_mut().for_each(|detail| detail.values.clear());
-            self.derive_evidence();
-        }
+        self.details.iter_mut().for_each(|detail| detail.values.clear());
+        self.derive_evidence();
     }
 }
 
@@ -293,13 +288,5 @@ mod tests {
 
         finding.hide_keys(|_| false);
         assert!(!serde_json::to_string(&finding).unwrap().contains("secret"), "{finding:?}");
-    }
-
-    #[test]
-    fn stored_finding_without_parts_keeps_its_evidence() {
-        let json = r#"{"code":"member_down","severity":"warning","subject":"db2","evidence":"Down.","fix":null}"#;
-        let mut finding: Finding = serde_json::from_str(json).unwrap();
-        finding.hide_values();
-        assert_eq!((finding.summary().as_str(), finding.evidence.as_str()), ("Down.", "Down."));
     }
 }

@@ -7,7 +7,7 @@ use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::CallError;
 use futures::future::join_all;
 use quorate_domain::HostId;
-use quorate_domain::clusters::{ConnectionMode, Scheme, is_local_url};
+use quorate_domain::clusters::{ConnectionMode, Scheme, client_url, is_local_url};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 use quorate_etcd::{Consistency, EtcdError, MemberClient, StatusReply};
@@ -35,7 +35,8 @@ pub(super) async fn connect_to_first_endpoint(
     let seed = |url: &String, host: Option<HostId>| MemberTarget {
         name: url.clone(),
         host,
-        client_url: url.clone(),
+        // A user may enter the wildcard address that etcd listens on.
+        client_url: client_url(std::slice::from_ref(url), &[], None).unwrap_or_default(),
         peer_url: String::new(),
         loopback: false,
         container: None,

@@ -5,7 +5,7 @@ use crate::discover::{EtcdServer, MemberLocation};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::membership::{addresses_of, has_address};
 use quorate_domain::MemberId;
-use quorate_domain::clusters::{ClientRoute, is_local_url};
+use quorate_domain::clusters::{ClientRoute, client_url, is_local_url};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::url_host;
 use std::slice::from_ref;
@@ -53,7 +53,7 @@ pub(super) async fn choose(
         return (member, None);
     }
 
-    for client_url in candidates {
+    for client_url in candidates.iter().filter_map(|url| client_url(from_ref(url), from_ref(&member.peer_url), None)) {
         let candidate = MemberTarget { client_url, ..member.clone() };
         if responds(planner, cluster, id, &candidate).await {
             return (candidate, Some(ClientRoute::Recorded));
