@@ -42,6 +42,7 @@ mod soak_nginx;
 mod storage;
 mod streams;
 mod support;
+mod surface;
 mod tls;
 mod tokens;
 mod webhook;
