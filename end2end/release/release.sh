@@ -60,7 +60,7 @@ prepare() {
   cat <<END
 
 Review the release:
-  1. Check the upgrade notes in CHANGELOG.md and the images in docs/images.
+  1. Check the images in docs/images. Check that CHANGELOG.md has an upgrade step for each break in server/tests/it/snapshots.
   2. Update docs/benchmarks.md from target/bench.
   3. Update the releases, known issues and RELEASE_DATA_DATE in server/crates/domain/src/etcd/version.rs from etcd's changelogs.
 Then continue:
@@ -97,7 +97,7 @@ record() {
   git diff --quiet "$tag" -- ':!end2end' ':!server/tests' || die "the sources differ from $tag; restore them, or delete the tag to check them again"
   require_clean ":!$recording"
   record_data
-  QUORATE_RECORD_INTERFACE=$TOP/$recording/interface.txt make check FILTER=compatibility
+  make check FILTER=compatibility
 }
 
 start_next_version() {
@@ -117,5 +117,5 @@ if [[ $(committed_version) = "$version" ]]; then
   start_next_version
 fi
 
-[[ -e $recording/interface.txt ]] || die "the tag $tag exists, but this branch has no such release; check out its branch, or delete the tag"
+[[ -e $recording/expected.json ]] || die "the tag $tag exists, but this branch has no such release; check out its branch, or delete the tag"
 say "$tag is tagged and recorded. To publish it, run: git push --atomic origin HEAD $tag"
