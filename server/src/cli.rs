@@ -136,6 +136,9 @@ struct ServeArgs {
     /// Address or network of a proxy whose X-Forwarded-For header is trusted; repeatable
     #[arg(long, env = "QUORATE_TRUSTED_PROXY", value_name = "ADDRESS[/BITS]", value_delimiter = ',')]
     trusted_proxy: Vec<Cidr>,
+    /// Serve /metrics without a token to requests from loopback; a local reverse proxy must then be a --trusted-proxy
+    #[arg(long, env = "QUORATE_METRICS_ALLOW_LOCAL", value_parser = clap::builder::FalseyValueParser::new())]
+    metrics_allow_local: bool,
     /// Base URL for etcd release downloads, with the upstream directory layout
     #[arg(long, env = "QUORATE_ETCD_DOWNLOAD_URL", value_name = "URL")]
     etcd_download_url: Option<String>,
@@ -239,6 +242,7 @@ fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
         overrides.listen = serve.listen;
         overrides.public_url.clone_from(&serve.public_url);
         overrides.trusted_proxy.clone_from(&serve.trusted_proxy);
+        overrides.metrics_allow_local = serve.metrics_allow_local;
         overrides.etcd_download_url.clone_from(&serve.etcd_download_url);
         overrides.reboot_wait_seconds = serve.reboot_wait_seconds;
         overrides.heartbeat_url.clone_from(&serve.heartbeat_url);

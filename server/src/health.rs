@@ -1,7 +1,7 @@
 //! Endpoints for load balancers and Prometheus.
 //!
-//! `/healthz` and `/readyz` reveal nothing about the console. `/metrics` requires a token, unless the request comes
-//! from localhost and not through a proxy.
+//! `/healthz` and `/readyz` reveal nothing about the console. `/metrics` requires a token, unless a setting exempts
+//! local requests.
 
 use crate::api::caller;
 use crate::api::problem::ApiProblem;
@@ -30,10 +30,10 @@ pub async fn readyz(State(state): State<AppState>) -> Response {
 
 /// Serves the console's and all clusters' metrics from memory, in the Prometheus text format.
 pub async fn metrics(State(state): State<AppState>, request: Request) -> Result<Response, ApiProblem> {
-    let is_local = state.peer_policy.is_direct_local_request(&request);
+    let is_exempt = state.peer_policy.metrics_allow_local && state.peer_policy.is_direct_local_request(&request);
     let (headers, source) = (request.headers().clone(), client_address(request.extensions()));
     drop(request);
-    let permit = if is_local {
+    let permit = if is_exempt {
         None
     } else {
         let actor = caller::authenticate_bearer(&state, &headers, &source).await?;

@@ -195,7 +195,12 @@ pub async fn run(
     let url = settings.public_url();
     let listener = wrap_listener(listener, &console, settings, &stop)?;
     let trusted = settings.trusted_proxy.clone().into();
-    let policy = PeerPolicy { public_url: url, trusted_proxies: trusted, serves_tls: settings.tls()?.is_some() };
+    let policy = PeerPolicy {
+        public_url: url,
+        trusted_proxies: trusted,
+        serves_tls: settings.tls()?.is_some(),
+        metrics_allow_local: settings.metrics_allow_local,
+    };
     let state = AppState::new(console.clone(), policy, stop.clone());
     let app = router::build(&state).into_make_service_with_connect_info::<Peer>();
     let server = axum::serve(listener, app).with_graceful_shutdown(stop.clone().cancelled_owned());

@@ -31,6 +31,8 @@ pub struct Settings {
     /// The proxies whose `X-Forwarded-For` header is accepted.
     #[serde(deserialize_with = "deserialize_list")]
     pub trusted_proxy: Vec<Cidr>,
+    /// Serve `/metrics` without a token to direct requests from this machine.
+    pub metrics_allow_local: bool,
     /// The base URL for etcd release downloads.
     pub etcd_download_url: String,
     /// How long a step waits for an unavailable host or member before the operation pauses.
@@ -86,6 +88,7 @@ impl Default for Settings {
             listen: SocketAddr::from(([127, 0, 0, 1], 3000)),
             public_url: None,
             trusted_proxy: Vec::new(),
+            metrics_allow_local: false,
             etcd_download_url: quorate_core::config::UPSTREAM_RELEASES.into(),
             reboot_wait_seconds: quorate_core::config::REBOOT_WAIT_SECONDS,
             heartbeat_url: None,
@@ -117,6 +120,8 @@ pub struct Overrides {
     pub public_url: Option<PublicUrl>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxy: Vec<Cidr>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub metrics_allow_local: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_download_url: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

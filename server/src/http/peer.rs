@@ -32,6 +32,8 @@ pub struct PeerPolicy {
     pub trusted_proxies: Arc<[Cidr]>,
     /// Whether the console terminates TLS itself, in which case any peer may connect.
     pub serves_tls: bool,
+    /// Whether direct local requests for `/metrics` need no token. An unlisted local proxy can send such requests.
+    pub metrics_allow_local: bool,
 }
 
 impl PeerPolicy {
@@ -118,6 +120,7 @@ mod tests {
             public_url: PublicUrl::plain(([127, 0, 0, 1], 3000).into()),
             trusted_proxies: trusted,
             serves_tls: false,
+            metrics_allow_local: false,
         };
         let client_ip = |peer: &str, forwarded: &str| {
             let mut headers = HeaderMap::new();

@@ -41,7 +41,16 @@ impl ClusterFixture {
     }
 
     async fn metrics(&self) -> String {
-        self.http.get(self.app.url("/metrics")).send().await.expect("metrics").text().await.expect("text")
+        let token = self.app.token(Role::Viewer, false).await;
+        self.http
+            .get(self.app.url("/metrics"))
+            .bearer_auth(token)
+            .send()
+            .await
+            .expect("metrics")
+            .text()
+            .await
+            .expect("text")
     }
 
     fn now(&self) -> i64 {

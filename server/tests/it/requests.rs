@@ -142,31 +142,41 @@ async fn three_way_value_merge_enforces_the_size_limit_and_requires_read_access(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_endpoints_need_no_login_but_metrics_requests_through_a_proxy_need_a_token() {
-    let app = App::behind_tls_proxy().await;
+async fn health_endpoints_need_no_login_but_metrics_need_a_token_also_from_loopback() {
+    let app = App::start().await;
     app.add_user("viewer", Role::Viewer).await;
     let client = Client::builder().redirect(Policy::none()).build().expect("client");
     for path in ["/healthz", "/readyz"] {
         let response = client.get(app.url(path)).send().await.expect(path);
         assert_eq!((response.status(), response.text().await.expect("text").as_str()), (StatusCode::OK, "ok\n"));
     }
+
     let metrics = || client.get(app.url("/metrics"));
-    let without_proxy = App::start().await;
-    client.get(without_proxy.url("/healthz")).send().await.expect("a request to count");
-    let local = client.get(without_proxy.url("/metrics")).send().await.expect("metrics");
-    assert_eq!(local.status(), StatusCode::OK);
-    assert!(local.text().await.expect("text").contains("quorate_http_requests_total"));
-    let proxied = || metrics().header("x-forwarded-for", "192.0.2.7");
-    for request in [
-        metrics(),
-        proxied(),
-        metrics().header("host", "quorate.example.net"),
-        metrics().version(http::Version::HTTP_10),
-    ] {
-        assert_eq!(request.send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
+    assert_eq!(metrics().send().await.expect("metrics").status(), StatusCode::UNAUTHORIZED);
+    let response = metrics().bearer_auth(app.token(Role::Viewer, false).await).send().await.expect("metrics");
+    assert!(response.text().await.expect("text").contains("quorate_http_requests_total"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_allow_local_exempts_only_direct_requests() {
+    let status = async |request: reqwest::RequestBuilder| request.send().await.expect("metrics").status();
+    let metrics = |app: &App| Client::new().get(app.url("/metrics"));
+    let app = App::with_settings(|settings| {
+        settings.metrics_allow_local = true;
+        settings.public_url = Some("https://quorate.example.net".parse().expect("URL"));
+    })
+    .await;
+    assert_eq!(status(metrics(&app)).await, StatusCode::OK);
+    for (name, value) in [("x-forwarded-for", "192.0.2.7"), ("host", "quorate.example.net")] {
+        assert_eq!(status(metrics(&app).header(name, value)).await, StatusCode::UNAUTHORIZED, "{name}");
     }
-    let token = app.token(Role::Viewer, false).await;
-    assert_eq!(proxied().bearer_auth(token).send().await.expect("metrics").status(), StatusCode::OK);
+
+    let behind_proxy = App::with_settings(|settings| {
+        settings.metrics_allow_local = true;
+        settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")];
+    })
+    .await;
+    assert_eq!(status(metrics(&behind_proxy)).await, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -109,8 +109,7 @@ async fn hidden_cluster_appears_in_no_response() {
         assert_eq!(status, StatusCode::NOT_FOUND, "{path}");
     }
     let scrape = async |token: &str| {
-        // Pretend to be a remote client, so that a token is required.
-        let request = fixture.http.get(fixture.app.url("/metrics")).header("x-forwarded-for", "192.0.2.7");
+        let request = fixture.http.get(fixture.app.url("/metrics"));
         let response = request.bearer_auth(token).send().await.expect("metrics");
         assert_eq!(response.status(), StatusCode::OK);
         response.text().await.expect("text")

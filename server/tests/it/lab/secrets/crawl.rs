@@ -54,7 +54,7 @@ impl<'a> Visitor<'a> {
 
     fn get(&self, path: &str) -> RequestBuilder {
         let request = self.browser.get(self.app.url(path));
-        if path.starts_with("/api/") { request.bearer_auth(&self.token) } else { request }
+        if path.starts_with("/api/") || path == "/metrics" { request.bearer_auth(&self.token) } else { request }
     }
 
     pub(super) async fn follow(&mut self, path: String) {
