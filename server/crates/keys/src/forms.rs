@@ -33,12 +33,11 @@ pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, f
     let decompressed = decompress(value);
     let decompressed_bytes = decompressed.bytes.as_ref();
     let text = utf8_or_empty(decompressed_bytes, decompressed.truncated);
-    let (detected, mut forms) = detect(decompressed_bytes, text);
-    // YAML is offered for Kubernetes objects but is never the detected format, because API clients rely on hex as the
-    // default.
+    let (mut detected, mut forms) = detect(decompressed_bytes, text);
     let kubernetes_yaml = kubernetes::yaml(value);
     if kubernetes_yaml.is_some() {
-        forms.insert(0, ValueFormat::Yaml);
+        detected = ValueFormat::Yaml;
+        forms.insert(0, detected);
     }
     let form = requested.filter(|form| forms.contains(form)).unwrap_or(detected);
     let max_bytes = if full_view { FULL_VIEW_BYTES } else { PREVIEW_BYTES };

@@ -160,8 +160,8 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
     assert_eq!((&encrypted["kubernetes"]["encoding"], &encrypted["form"]), (&json!("encrypted"), &json!("hex")));
 
     let (key, path) = ("/registry/deployments/shop/web", "/apis/apps/v1/namespaces/shop/deployments/web");
-    let before = fixture.get("/keys/value", &[("key", key), ("form", "yaml")]).await;
-    assert_eq!(fixture.get("/keys/value", &[("key", key)]).await["form"], "hex", "the API's default");
+    let before = fixture.get("/keys/value", &[("key", key)]).await;
+    assert_eq!(before["form"], "yaml");
     let snapshot = fixture.take_snapshot().await;
     let mut deployment = server.call(Method::GET, path, None).await;
     deployment["spec"]["replicas"] = json!(3);

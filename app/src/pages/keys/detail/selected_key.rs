@@ -107,9 +107,7 @@ impl SelectedKey {
         let query = ValueQuery {
             key: self.name(),
             revision: None,
-            // Default to YAML, which decodes Kubernetes objects. A value without a YAML representation is returned in
-            // its detected format.
-            form: self.form.get_untracked().or(Some(ValueFormat::Yaml)),
+            form: self.form.get_untracked(),
             all: self.load_all.get_untracked(),
             reveal: self.reveal.get_untracked(),
         };

@@ -207,8 +207,8 @@ mod tests {
             let view = render(ValueView::masked(Key::raw("/a"), meta, JsonU64(1)), value, requested, false);
             (view.form, view.forms.contains(&ValueFormat::Yaml), view.is_text)
         };
-        assert_eq!(forms(SERVICE, Some(ValueFormat::Yaml)), (ValueFormat::Yaml, true, false));
-        assert_eq!(forms(SERVICE, None), (ValueFormat::Hex, true, false), "the API's default");
+        assert_eq!(forms(SERVICE, None), (ValueFormat::Yaml, true, false));
+        assert_eq!(forms(SERVICE, Some(ValueFormat::Hex)), (ValueFormat::Hex, true, false));
         for other in
             [encode_object("networking.example.com/v1", "Ingress", b""), encode_object("v1", "Pod", &[0xff; 9])]
         {
