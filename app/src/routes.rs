@@ -140,15 +140,16 @@ pub(crate) fn cluster_leases(id: &ClusterId) -> String {
 
 /// The download path for a key's full value. `reveal` is required if the value is masked.
 pub(crate) fn value_file(id: &ClusterId, key: &Key, reveal: bool) -> String {
-    let reveal = if reveal { "&reveal=true" } else { "" };
     format!("/transfers/clusters/{id}/value?key={}{reveal}", escape(&key.to_string()))
 }
 
 /// The download path for an export of the keys under a prefix. `reveal` includes masked values.
 pub(crate) fn export_file(id: &ClusterId, prefix: &Key, format: &str, revision: Option<u64>, reveal: bool) -> String {
     let revision = revision.map_or_else(String::new, |revision| format!("&revision={revision}"));
-    let reveal = if reveal { "&reveal=true" } else { "" };
-    format!("/transfers/clusters/{id}/export?prefix={}&format={format}{revision}{reveal}", escape(&prefix.to_string()))
+    format!(
+        "/transfers/clusters/{id}/export?prefix={}&format={format}{revision}&reveal={reveal}",
+        escape(&prefix.to_string())
+    )
 }
 
 /// The upload endpoint for a key export.
@@ -159,10 +160,9 @@ pub(crate) fn upload_key_file(id: &ClusterId, name: &str, options: ImportOptions
     format!("/transfers/clusters/{id}/keys/files?name={}{format}{decode}{backslashes}", escape(name))
 }
 
-/// The download path for a stored key export. `reveal` is required if the file has masked values.
+/// The download path for a stored key export. Without `reveal`, masked keys are omitted.
 pub(crate) fn key_file(id: &ClusterId, file: &KeyFileId, reveal: bool) -> String {
-    let reveal = if reveal { "?reveal=true" } else { "" };
-    format!("/transfers/clusters/{id}/keys/files/{file}{reveal}")
+    format!("/transfers/clusters/{id}/keys/files/{file}?reveal={reveal}")
 }
 
 /// The wizard that imports a stored key export.

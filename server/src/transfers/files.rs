@@ -75,9 +75,8 @@ fn parse_choice<T: Copy>(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadQuery {
-    /// Include masked values. Recorded in the audit log.
-    #[serde(default)]
-    pub reveal: bool,
+    /// `true` includes masked keys, which is recorded in the audit log, and `false` omits them. Required if there are any.
+    pub reveal: Option<bool>,
 }
 
 /// Whether a path is the upload route for key exports, which has a larger body limit and no timeout.

@@ -8,6 +8,7 @@ mod files;
 mod formats;
 mod input;
 mod maintenance;
+mod masked_exports;
 mod permissions;
 mod reading;
 mod roles;

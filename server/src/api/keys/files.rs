@@ -36,9 +36,8 @@ pub struct ExportParams {
     pub format: Option<String>,
     /// Revision to export. Default: the current revision.
     pub revision: Option<JsonU64>,
-    /// Include masked values. Recorded in the audit log.
-    #[serde(default)]
-    pub reveal: bool,
+    /// `true` includes masked keys, which is recorded in the audit log, and `false` omits them. Required if there are any.
+    pub reveal: Option<bool>,
 }
 
 impl ExportParams {

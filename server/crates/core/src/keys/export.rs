@@ -1,7 +1,7 @@
 //! Exports keys as files, in the formats of `quorate_keys::files`.
 //!
-//! An export is read at a single revision, which the response reports. Masked keys are included only on request. The
-//! audit record is committed before the first byte is sent.
+//! An export is read at a single revision, which the response reports. The caller must choose whether to include masked
+//! keys. The audit record is committed before the first byte is sent.
 
 use super::browse::ranges_outside;
 use super::client::etcd_error_to_problem;
@@ -11,7 +11,7 @@ use crate::keys::Keys;
 use crate::permit::{Permit, act};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
-use quorate_domain::{Action, ClusterId, Scope, plural};
+use quorate_domain::{Action, ClusterId, Problem, Scope, plural};
 use quorate_etcd::{Range, RangeEnd, RangeReply};
 use quorate_keys::files::{EtcdctlHeader, ExportError, FileFormat, KeyFileWriter, KeyRecord};
 use quorate_keys::{KeyRange, RangeReader, VisibleKeys};
@@ -32,8 +32,8 @@ pub struct ExportQuery {
     /// `None` means the current revision.
     pub revision: Option<JsonU64>,
     pub format: FileFormat,
-    /// Include masked keys. This is recorded in the audit log.
-    pub reveal: bool,
+    /// Whether to include masked keys, which is recorded in the audit log. Required if the export has any.
+    pub reveal: Option<bool>,
 }
 
 pub struct Export {
@@ -61,7 +61,8 @@ impl Keys {
             readable = readable.intersect(&VisibleKeys::from_ranges([(query.prefix.0.clone(), RangeEnd::Single)]));
         }
         let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&masked)));
-        let exported = if query.reveal { &readable } else { &unmasked };
+        let reveal = query.reveal == Some(true);
+        let exported = if reveal { &readable } else { &unmasked };
         let prefix = query.prefix.as_bytes();
         let ranges = exported.ranges_under(prefix);
         let mut reader = RangeReader::new(ranges.clone(), query.revision.map(|revision| revision.0), false);
@@ -71,10 +72,12 @@ impl Keys {
         let revision = reader.revision();
         let keys = self.count_keys(cluster, &ranges, revision).await?;
         let readable_keys = self.count_keys(cluster, &readable.ranges_under(prefix), revision).await?;
+        let omitted = readable_keys.saturating_sub(keys);
+        ensure_omission_was_chosen(query.reveal, omitted)?;
         let header = self.header(cluster, query.format, revision).await?;
         let draft =
             AuditDraft::by(permit.actor(), "key.export", &self.audit.format_key_object(cluster, &query.prefix).await?);
-        let masked_note = if query.reveal && exported != &unmasked { ", with masked values" } else { "" };
+        let masked_note = if reveal && exported != &unmasked { ", with masked values" } else { "" };
         let key_count = plural::pluralize(keys, "key");
         let detail = format!("{key_count} at revision {revision}, {}{masked_note}", query.format.as_str());
         self.audit.record(draft.detail(&detail)).await?;
@@ -88,8 +91,12 @@ impl Keys {
                 let _ = parts.send(Err(error)).await;
             }
         }));
-        let omitted = JsonU64(readable_keys.saturating_sub(keys));
-        Ok(Export { revision: JsonU64(revision), keys: JsonU64(keys), omitted, parts: ReceiverStream::new(receiver) })
+        Ok(Export {
+            revision: JsonU64(revision),
+            keys: JsonU64(keys),
+            omitted: JsonU64(omitted),
+            parts: ReceiverStream::new(receiver),
+        })
     }
 
     async fn write_parts(
@@ -154,6 +161,18 @@ impl Keys {
         let (member_id, raft_term) = (status.member_id.0, status.status.raft_term.0);
         Ok(EtcdctlHeader { cluster_id: status.cluster_id, member_id, revision, raft_term })
     }
+}
+
+/// A file without its masked keys looks complete, so only a caller who asked for such a file gets it.
+pub(super) fn ensure_omission_was_chosen(reveal: Option<bool>, masked_keys: u64) -> Result<(), Problem> {
+    if reveal.is_some() || masked_keys == 0 {
+        return Ok(());
+    }
+    let message = format!(
+        "The file would lack {}. Set reveal=true to include masked keys, or reveal=false to omit them",
+        plural::pluralize(masked_keys, "masked key")
+    );
+    Err(Problem::field("reveal", message))
 }
 
 fn into_io_error(ExportError::Io(error): ExportError) -> io::Error {

@@ -306,7 +306,7 @@ impl Keys {
             format: FileFormat::Ndjson,
             // Include masked values, because permission to read a snapshot covers every secret in it. The export's
             // audit record shows that they were revealed.
-            reveal: true,
+            reveal: Some(true),
         };
         let export = self.export_keys(from, &query).await?;
         self.store_key_file(to, &format!("{name} {}", request.prefix), ImportFormat::Ndjson.into(), export.parts).await

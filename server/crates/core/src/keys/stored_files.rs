@@ -4,6 +4,7 @@
 //! file that an unfinished operation needs is never deleted. When a cluster reaches its limit, old uploads are evicted
 //! before a new file is rejected.
 
+use super::export::ensure_omission_was_chosen;
 use super::rules::may_access_key;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
@@ -45,9 +46,12 @@ impl RecordFilter {
         self.settings.masks(record.key.as_bytes())
     }
 
-    fn includes(&self, record: &KeyRecord) -> bool {
+    fn is_readable(&self, record: &KeyRecord) -> bool {
         may_access_key(self.permit.actor(), Action::ReadValues, &self.cluster, record.key.as_bytes())
-            && (self.reveal || !self.is_masked(record))
+    }
+
+    fn includes(&self, record: &KeyRecord) -> bool {
+        self.is_readable(record) && (self.reveal || !self.is_masked(record))
     }
 }
 
@@ -58,27 +62,30 @@ impl Keys {
         Ok(self.store.key_files(permit.cluster()?, self.clock.now(), MAX_LISTED_FILES).await?)
     }
 
-    /// Starts streaming a stored key export. With `reveal`, masked keys are included. Fails with `NotFound` if the file
-    /// has expired or belongs to another cluster.
+    /// Starts streaming a stored key export. `reveal` is required if it has masked keys. Fails with `NotFound` if the
+    /// file has expired or belongs to another cluster.
     pub async fn download_key_file(
         &self,
         permit: &Permit<act::ReadValues>,
         id: &KeyFileId,
-        reveal: bool,
+        reveal: Option<bool>,
     ) -> Result<KeyFileDownload, CoreError> {
         let cluster = permit.cluster()?;
         let stored = self.load_cluster_key_file(cluster, id).await?;
         let settings = self.load_key_settings(cluster).await?;
-        let filter = RecordFilter { permit: permit.clone(), cluster: cluster.clone(), settings, reveal };
-        let (mut keys, mut has_masked) = (0, false);
+        let filter =
+            RecordFilter { permit: permit.clone(), cluster: cluster.clone(), settings, reveal: reveal == Some(true) };
+        let (mut keys, mut masked_keys) = (0, 0);
         for number in 0..stored.parts {
-            for record in self.read_key_file_part(id, number).await?.iter().filter(|record| filter.includes(record)) {
-                keys += 1;
-                has_masked |= filter.is_masked(record);
+            for record in self.read_key_file_part(id, number).await?.iter().filter(|record| filter.is_readable(record))
+            {
+                keys += u64::from(filter.includes(record));
+                masked_keys += u64::from(filter.is_masked(record));
             }
         }
+        ensure_omission_was_chosen(reveal, masked_keys)?;
         let name = self.clusters.load_cluster_record(cluster).await?.name;
-        let masked_note = if has_masked { ", with masked values" } else { "" };
+        let masked_note = if filter.reveal && masked_keys > 0 { ", with masked values" } else { "" };
         let draft = AuditDraft::by(permit.actor(), "key.download", &name);
         self.audit.record(draft.detail(&format!("{id}: {}{masked_note}", pluralize(keys, "key")))).await?;
         let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);

@@ -16,7 +16,7 @@ use quorate_testkit::etcd::CALL_TIMEOUT;
 
 async fn export_file(fixture: &Fixture, prefix: &str, format: FileFormat, reveal: bool) -> (Vec<u8>, u64, u64) {
     let permit = fixture.key_permit::<act::ReadValues>(prefix).await;
-    let query = ExportQuery { reveal, ..export_query(prefix, format) };
+    let query = ExportQuery { reveal: Some(reveal), ..export_query(prefix, format) };
     let export = fixture.console.keys.export_keys(&permit, &query).await.unwrap();
     let parts: Vec<Vec<u8>> = export.parts.map(|part| part.unwrap()).collect().await;
     (parts.concat(), export.keys.0, export.omitted.0)
@@ -182,7 +182,7 @@ async fn import_problems_report_the_line_of_the_uploaded_file() {
 }
 
 #[tokio::test]
-async fn key_file_download_omits_masked_values_by_default_and_deletion_needs_write_access() {
+async fn key_file_download_omits_masked_values_on_request_and_deletion_needs_write_access() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     let write_permit = fixture.permit::<act::WriteKeys>().await;
     let text = "[{\"key\":\"/registry/secrets/x\",\"value\":\"s\"},{\"key\":\"/app/a\",\"value\":\"y\"},\
@@ -190,7 +190,7 @@ async fn key_file_download_omits_masked_values_by_default_and_deletion_needs_wri
     let file = fixture.store_key_file("f.json", text).await.unwrap();
     let download_as = async |actor: &Actor, reveal| {
         let permit = fixture.permit_as::<act::ReadValues>(actor, fixture.cluster_scope()).await;
-        let download = fixture.console.keys.download_key_file(&permit, &file.id, reveal).await.unwrap();
+        let download = fixture.console.keys.download_key_file(&permit, &file.id, Some(reveal)).await.unwrap();
         let (keys, omitted_count) = (download.keys.0, download.omitted.0);
         let parts: Vec<Vec<u8>> = download.parts.map(|part| part.unwrap()).collect().await;
         assert!(!String::from_utf8_lossy(&parts.concat()).contains("\"line\""), "a download has no line numbers");

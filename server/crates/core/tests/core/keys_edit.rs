@@ -223,7 +223,7 @@ async fn revoking_a_lease_saves_its_keys_to_a_file_and_records_their_names_in_th
         format!("lease.revoke|Ok|orders|lease {lease}, 2 keys attached, saved as {id}: /session/a, /session/b");
     let rows = fixture.audit_log().await;
     assert!(rows.contains(&expected_row), "{rows:?}");
-    let file = fixture.console.keys.download_key_file(&fixture.permit().await, id, false).await.unwrap();
+    let file = fixture.console.keys.download_key_file(&fixture.permit().await, id, None).await.unwrap();
     let parts: Vec<Vec<u8>> = file.parts.map(|part| part.unwrap()).collect().await;
     let text = String::from_utf8(parts.concat()).unwrap();
     assert!(text.contains("of a") && text.contains("of b"), "{text}");
