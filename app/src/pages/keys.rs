@@ -19,6 +19,7 @@ mod search;
 mod snapshot_keys;
 mod toolbar;
 mod tree;
+mod undo;
 mod value_editor;
 
 pub(crate) use compare::CompareKeys;

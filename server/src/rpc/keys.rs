@@ -99,9 +99,14 @@ impl Calls for RequestContext {
         Ok(self.console.keys.key_undos(&permit).await?)
     }
 
-    async fn undo_edit(&self, cluster: ClusterId, id: KeyUndoId) -> Result<keys::EditResult, Problem> {
+    async fn undo_edit(
+        &self,
+        cluster: ClusterId,
+        id: KeyUndoId,
+        accept_unknown_history: bool,
+    ) -> Result<keys::EditResult, Problem> {
         let permit = self.authorize_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
-        Ok(self.console.keys.undo_edit(&permit, &id).await?)
+        Ok(self.console.keys.undo_edit(&permit, &id, accept_unknown_history).await?)
     }
 
     async fn leases(&self, cluster: ClusterId, after: Option<LeaseId>) -> Result<keys::LeasePage, Problem> {

@@ -4,15 +4,14 @@ use super::browser::{KeyBrowser, LastChange, NavigationTarget};
 use super::detail::{self, key_watch};
 use super::toolbar::bulk_menu::BulkMenu;
 use super::tree::{NavAction, NavKey, Row, RowKind, Tree};
+use super::undo::Undo;
 use super::{restore_from_snapshot, rows, search, toolbar};
-use crate::components::RequestTask;
 use crate::components::display::{Icon, ProblemBox, empty_state};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::dialog_open_signal;
 use crate::data::{BoxedView, memo};
 use crate::live::LiveStore;
 use crate::navigate::Navigator;
-use crate::rpc;
 use leptos::prelude::*;
 use std::sync::Arc;
 
@@ -147,25 +146,24 @@ fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
 
 /// Shows the last change with an Undo button. The bar stays until the next change, so there is no time pressure.
 fn last_change_bar(browser: KeyBrowser) -> AnyView {
-    let task = RequestTask::new();
-    let undo = Callback::new(move |()| {
-        let Some(LastChange { undo: Some(id), key, .. }) = browser.last_change.get_untracked() else { return };
-        task.run(move || async move {
-            browser.on_undo_response(&key, &rpc::keys::undo_edit(browser.cluster(), id).await?);
-            Ok(())
-        });
+    let undo = Undo::new(browser, None);
+    let on_undo = Callback::new(move |()| {
+        if let Some(LastChange { undo: Some(id), key, .. }) = browser.last_change.get_untracked() {
+            undo.run(id, key, false);
+        }
     });
     let close = Callback::new(move |()| browser.last_change.set(None));
     let bar = move || {
         browser.last_change.get().map(|change| {
-            let undo = change.undo.is_some().then(|| view! { <Button label="Undo" busy=task.busy on_press=undo/> });
+            let button =
+                change.undo.is_some().then(|| view! { <Button label="Undo" busy=undo.task.busy on_press=on_undo/> });
             view! {
                 <div class="keys-done">
                     {Icon::Ok.view()}
                     <p>{change.message}</p>
-                    {undo}
+                    {button}
                     <Button label="Close" variant=ButtonVariant::Bare on_press=close/>
-                    <ProblemBox problem=task.problem/>
+                    {undo.problem_view()}
                 </div>
             }
             .boxed()

@@ -153,11 +153,21 @@ pub async fn list_key_undos(
     Ok(Json(state.console.keys.key_undos(&permit).await?))
 }
 
+/// Query parameters for undoing a key change.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct UndoQuery {
+    /// Recreate a deleted key even if etcd's history no longer shows whether another client wrote it in the meantime.
+    #[serde(default)]
+    pub accept_unknown_history: bool,
+}
+
 /// Undo a key change
 ///
-/// Succeeds only if the key has not been modified since the change.
+/// Succeeds only if the key has not been modified since the change. After etcd has compacted a deletion, the request
+/// fails with status 409 and an error for the field `accept_unknown_history`, unless that parameter is set.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/undos/{undo}", tag = "keys",
-    params(("id" = ClusterId, Path), ("undo" = KeyUndoId, Path)), responses(
+    params(("id" = ClusterId, Path), ("undo" = KeyUndoId, Path), UndoQuery), responses(
         (status = 200, body = EditResult),
         (status = 409, body = EditResult,
             description = "The key was modified after this change. Nothing was changed. `theirs` contains the current value."),
@@ -166,7 +176,8 @@ pub async fn undo_key_edit(
     State(state): State<AppState>,
     caller: Caller,
     Ids(id, undo): Ids<ClusterId, KeyUndoId>,
+    Params(query): Params<UndoQuery>,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(edit_response(state.console.keys.undo_edit(&permit, &undo).await?))
+    Ok(edit_response(state.console.keys.undo_edit(&permit, &undo, query.accept_unknown_history).await?))
 }

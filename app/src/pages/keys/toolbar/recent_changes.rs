@@ -8,6 +8,7 @@ use crate::components::layout::Dialog;
 use crate::components::{RequestTask, keyed};
 use crate::data::BoxedView;
 use crate::pages::keys::browser::KeyBrowser;
+use crate::pages::keys::undo::Undo;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::Action;
@@ -19,7 +20,8 @@ pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 
 fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let undos = RwSignal::new(None::<Vec<KeyUndo>>);
-    let (load_task, task) = (RequestTask::new(), RequestTask::new());
+    let (load_task, undo) = (RequestTask::new(), Undo::new(browser, Some(open)));
+    let task = undo.task;
     load_task.load(undos, move || rpc::keys::key_undos(browser.cluster()));
     let status = move || {
         undos.with(|undos| match undos {
@@ -28,18 +30,11 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             Some(_) => "Keys overwritten or deleted through this console, newest first.",
         })
     };
-    let on_undo = Callback::new(move |undo: KeyUndo| {
-        task.run(move || async move {
-            let response = rpc::keys::undo_edit(browser.cluster(), undo.id).await?;
-            let _ = open.try_set(false);
-            browser.on_undo_response(&undo.key, &response);
-            Ok(())
-        });
-    });
+    let on_undo = Callback::new(move |change: KeyUndo| undo.run(change.id, change.key, false));
     view! {
         <p class="muted">{move || status()}</p>
         <ProblemBox problem=load_task.problem/>
-        <ProblemBox problem=task.problem/>
+        {undo.problem_view()}
         <ul class="undos">
             {keyed(
                 move || undos.get().unwrap_or_default(),

@@ -42,6 +42,12 @@ impl KeyVersion {
     }
 }
 
+pub(super) struct LastChange {
+    pub revision: JsonU64,
+    /// The mod revision of the version that the change replaced, if etcd still has it.
+    pub replaced: Option<JsonU64>,
+}
+
 struct HistoryEntry {
     revision: i64,
     deleted: bool,
@@ -128,6 +134,25 @@ impl Keys {
         let next = (entries.len() > limit).then(|| to_api_revision(entries[limit - 1].revision));
         let changes = to_key_changes(key, &entries, limit);
         Ok(HistoryPage { changes, next, timed_out_before: incomplete_before, compacted: to_api_revision(compacted) })
+    }
+
+    /// Finds the key's newest change in the revisions `after + 1..=current`. Returns `None` if the history has none, for
+    /// example after a compaction, or cannot be read in time.
+    pub(super) async fn last_change(
+        &self,
+        cluster: &ClusterId,
+        key: &Key,
+        (after, current): (i64, i64),
+    ) -> Result<Option<LastChange>, CoreError> {
+        let compacted = self.read_compact_revision(cluster, key).await?;
+        // After a compaction the watch may have no event, and an old release then never reports that it has caught up.
+        let timeout = if compacted > after { self.config.key_history_timeout } else { LONG_WATCH_TIMEOUT };
+        let range = (after.max(compacted), current + 1);
+        let entries = self.watch_earlier_changes(cluster, key, range, (1, true), timeout).await?;
+        Ok(entries.into_iter().flatten().next().map(|entry| LastChange {
+            revision: to_api_revision(entry.revision),
+            replaced: entry.before.map(|version| version.meta.mod_revision),
+        }))
     }
 
     /// Returns the revision of the last compaction, or 0 if there was none.

@@ -2,9 +2,12 @@
 //!
 //! The previous value is restored only if the key is unchanged since the change. Undo uses the same compare-and-swap as
 //! any write, and stores its own undo record. `edit::send` writes the undo records.
+//!
+//! A missing key has no revision to compare, so only etcd's history shows whether it was recreated and deleted again.
 
-use super::edit::read::{REQUEST_TIMEOUT, meta_of};
+use super::edit::read::{REQUEST_TIMEOUT, meta_of, to_etcd_revision};
 use super::edit::send::Edit;
+use super::history::LastChange;
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::keys::client::etcd_error_to_problem;
@@ -37,8 +40,13 @@ impl Keys {
     /// Undoes a change if the key has not been modified since. The replaced value gets its own undo record.
     ///
     /// Fails with `NotFound` if the record has expired or belongs to another cluster, and with `Conflict` if there is
-    /// nothing to undo.
-    pub async fn undo_edit(&self, permit: &Permit<act::WriteKeys>, id: &KeyUndoId) -> Result<EditResult, CoreError> {
+    /// nothing to undo. If etcd's history no longer has a deletion, undoing it needs `accept_unknown_history`.
+    pub async fn undo_edit(
+        &self,
+        permit: &Permit<act::WriteKeys>,
+        id: &KeyUndoId,
+        accept_unknown_history: bool,
+    ) -> Result<EditResult, CoreError> {
         let cluster = permit.cluster()?;
         let record = self.store.key_undo(id, self.clock.now()).await?.filter(|record| record.cluster == *cluster);
         let record = record.ok_or_else(|| CoreError::not_found("undo record", id))?;
@@ -49,8 +57,19 @@ impl Keys {
         let key_permit: Permit<act::WriteKeys> =
             self.auth.permit(permit.actor(), Scope::Keys(cluster.clone(), key.0.clone())).await?;
         let (current, revision) = self.read_key(cluster, key.as_bytes(), 0).await?;
-        match undo_status(&record.undo, current.as_ref().map(meta_of).as_ref()) {
+        let status = match &current {
+            None if record.undo.deleted => {
+                // An unconfirmed deletion has the revision 0, and happened at some time after the deleted version.
+                let after =
+                    (to_etcd_revision(record.undo.revision) - 1).max(to_etcd_revision(record.undo.before.mod_revision));
+                deletion_status(&record.undo, self.last_change(cluster, key, (after, revision)).await?)
+            }
+            current => undo_status(&record.undo, current.as_ref().map(meta_of).as_ref()),
+        };
+        match status {
             UndoStatus::Undoable => {}
+            UndoStatus::UnknownHistory if accept_unknown_history => {}
+            UndoStatus::UnknownHistory => return Err(unknown_history_problem().into()),
             UndoStatus::NeverApplied if self.clock.now().since(record.undo.at) < MAX_IN_FLIGHT_MILLIS => {
                 return Err(Problem::new(ProblemKind::Conflict, "The change cannot be undone yet")
                     .with_detail("The change may still be in progress. Retry in a minute.")
@@ -139,12 +158,37 @@ enum UndoStatus {
     /// The key is still in its state from before the change.
     NeverApplied,
     ModifiedSince,
+    /// The key is missing, and etcd's history does not show what happened to it after the deletion.
+    UnknownHistory,
+}
+
+fn unknown_history_problem() -> Problem {
+    let problem =
+        Problem::field("accept_unknown_history", "Cannot verify that the key is unchanged since its deletion");
+    Problem { kind: ProblemKind::Conflict, ..problem }.with_detail(
+        "The history was compacted, restored or too slow to read. If another client wrote and deleted the key since, the \
+         saved value is outdated. Nothing was undone.",
+    )
+}
+
+/// The status of a deletion whose key is missing.
+fn deletion_status(undo: &KeyUndo, last_change: Option<LastChange>) -> UndoStatus {
+    match last_change {
+        None => UndoStatus::UnknownHistory,
+        Some(last)
+            if last
+                .replaced
+                .map_or(last.revision == undo.revision, |replaced| replaced == undo.before.mod_revision) =>
+        {
+            UndoStatus::Undoable
+        }
+        Some(_) => UndoStatus::ModifiedSince,
+    }
 }
 
 fn undo_status(undo: &KeyUndo, current: Option<&KeyMeta>) -> UndoStatus {
     match current {
         Some(current) if current.mod_revision == undo.before.mod_revision => UndoStatus::NeverApplied,
-        None if undo.deleted => UndoStatus::Undoable,
         Some(current) if !undo.deleted && undo.revision.0 != 0 && current.mod_revision == undo.revision => {
             UndoStatus::Undoable
         }
@@ -189,7 +233,6 @@ mod tests {
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(9))), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(10))), UndoStatus::ModifiedSince);
         assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "deleted since");
-        assert_eq!(undo_status(&undo(true, 9), None), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(true, 9), Some(&meta(10))), UndoStatus::ModifiedSince, "the key was recreated");
     }
 
@@ -198,6 +241,20 @@ mod tests {
         assert_eq!(undo_status(&undo(false, 0), Some(&meta(5))), UndoStatus::NeverApplied);
         assert_eq!(undo_status(&undo(true, 0), Some(&meta(5))), UndoStatus::NeverApplied);
         assert_eq!(undo_status(&undo(false, 0), Some(&meta(6))), UndoStatus::ModifiedSince);
-        assert_eq!(undo_status(&undo(true, 0), None), UndoStatus::Undoable);
+    }
+
+    #[test]
+    fn deletion_can_be_undone_only_if_it_is_the_last_change_of_the_key() {
+        let last = |revision, replaced: Option<u64>| {
+            Some(LastChange { revision: JsonU64(revision), replaced: replaced.map(JsonU64) })
+        };
+        for confirmed_at in [9, 0] {
+            let status = |last_change| deletion_status(&undo(true, confirmed_at), last_change);
+            assert_eq!(status(last(9, Some(5))), UndoStatus::Undoable);
+            assert_eq!(status(last(11, Some(10))), UndoStatus::ModifiedSince);
+            assert_eq!(status(last(9, Some(7))), UndoStatus::ModifiedSince, "a restored cluster reused the revision");
+            assert_eq!(status(None), UndoStatus::UnknownHistory);
+        }
+        assert_eq!(deletion_status(&undo(true, 9), last(9, None)), UndoStatus::Undoable);
     }
 }

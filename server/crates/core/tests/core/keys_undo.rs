@@ -33,8 +33,45 @@ async fn undo_applies_only_while_the_key_is_unchanged() {
     assert_eq!((conflict.outcome, conflicting_value(&conflict)), (EditOutcome::Conflict, Some("somebody else's")));
     let other_cluster_permit =
         fixture.console.auth.permit(&Actor::cli(), Scope::Cluster(ClusterId::from_random([9; 10]))).await;
-    let result = fixture.console.keys.undo_edit(&other_cluster_permit.unwrap(), &deleted).await;
+    let result = fixture.console.keys.undo_edit(&other_cluster_permit.unwrap(), &deleted, false).await;
     assert_eq!(expect_problem(result).kind, ProblemKind::NotFound);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletion_is_not_undone_after_another_client_wrote_and_deleted_the_key() {
+    let fixture = Fixture::new(1).await;
+    let permit = fixture.permit().await;
+    let delete = async |key| fixture.delete(key, fixture.write(key, "outdated").await).await.undo.unwrap();
+    let (undo, untouched) = (delete("/u").await, delete("/v").await);
+    fixture.put("/u", "newer").await;
+    let rewritten_at = fixture.revision().await;
+    let client = fixture.etcd.client(0);
+    client.call(CALL_TIMEOUT, async |etcd| Ok(etcd.kv_client().delete("/u", None).await?)).await.unwrap();
+
+    assert_eq!(fixture.undo(&undo).await.unwrap().outcome, EditOutcome::Conflict);
+    assert_eq!(fixture.undo(&untouched).await.unwrap().outcome, EditOutcome::Done);
+
+    // The first deletion is compacted, but the second is still known.
+    fixture.compact(rewritten_at).await;
+    assert_eq!(fixture.console.keys.undo_edit(&permit, &undo, true).await.unwrap().outcome, EditOutcome::Conflict);
+    assert_eq!(fixture.bytes("/u").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compacted_deletion_is_undone_only_if_the_caller_accepts_the_unknown_history() {
+    let fixture = Fixture::new(1).await;
+    let undo = fixture.delete("/u", fixture.write("/u", "saved").await).await.undo.unwrap();
+    // First at the deletion's own revision, and then with later revisions on both sides of the compaction.
+    for _ in 0..2 {
+        fixture.compact(fixture.revision().await).await;
+        fixture.put("/other", "x").await;
+        let problem = expect_problem(fixture.undo(&undo).await);
+        assert!(problem.kind == ProblemKind::Conflict && problem.message_for("accept_unknown_history").is_some());
+        assert_eq!(fixture.bytes("/u").await, None);
+    }
+
+    fixture.console.keys.undo_edit(&fixture.permit().await, &undo, true).await.unwrap();
+    assert_eq!(fixture.value("/u").await.as_deref(), Some("saved"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
