@@ -55,7 +55,7 @@ calls! {
     operator fn set_managed_by(id: ClusterId, tool: String) -> ();
 
     /// Schedules a maintenance window that starts in `in_minutes` and lasts `for_minutes`.
-    operator fn set_maintenance(id: ClusterId, in_minutes: u32, for_minutes: u32, reason: String) -> ();
+    operator fn set_maintenance(id: ClusterId, in_minutes: u32, for_minutes: u32, reason: String, replace: bool) -> ();
 
     /// Ends a cluster's maintenance window.
     operator fn end_maintenance(id: ClusterId) -> ();

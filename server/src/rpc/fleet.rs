@@ -66,11 +66,12 @@ impl Calls for RequestContext {
         in_minutes: u32,
         for_minutes: u32,
         reason: String,
+        replace: bool,
     ) -> Result<(), Problem> {
         let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
         let add_minutes = |from: Timestamp, minutes: u32| from.plus_millis(i64::from(minutes) * 60_000);
         let from = add_minutes(self.console.now(), in_minutes);
-        let window = NewMaintenance { from: Some(from), until: add_minutes(from, for_minutes), reason };
+        let window = NewMaintenance { from: Some(from), until: add_minutes(from, for_minutes), reason, replace };
         self.console.clusters.set_maintenance(&permit, window).await?;
         Ok(())
     }

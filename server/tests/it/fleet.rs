@@ -138,6 +138,27 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn maintenance_window_for_tomorrow_ends_the_active_one_only_on_request() {
+    let fixture = ClusterFixture::new(1).await;
+    let set = async |window: &Value| fixture.set_maintenance(Role::Operator, window.clone()).await;
+    for hours in [1, 2] {
+        set(&json!({"until": fixture.now() + hours * HOUR_MILLIS, "reason": "disks"})).await.assert_success();
+    }
+
+    let from = fixture.now() + 24 * HOUR_MILLIS;
+    let mut tomorrow = json!({"from": from, "until": from + HOUR_MILLIS, "reason": "kernel"});
+    let problem = set(&tomorrow).await.assert_status(StatusCode::CONFLICT);
+    assert_eq!(problem["fields"][0]["field"], "replace");
+    assert_eq!(fixture.try_start_key_deletion().await.0, StatusCode::CONFLICT, "the window is still active");
+
+    tomorrow["replace"] = json!(true);
+    assert_eq!(fixture.set_maintenance(Role::Admin, tomorrow.clone()).await.0, StatusCode::CONFLICT, "not the owner");
+    assert_eq!(set(&tomorrow).await.assert_status(StatusCode::OK)["reason"], "kernel");
+    let log = fixture.app.audit_log().await;
+    assert_eq!(log.iter().filter(|row| row.starts_with("maintenance.end|")).count(), 1, "{log:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn scheduled_maintenance_window_starts_on_time() {
     let fixture = ClusterFixture::new(1).await;
     let planned =

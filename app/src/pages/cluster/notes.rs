@@ -7,7 +7,9 @@ use crate::clock::Clock;
 use crate::components::RequestTask;
 use crate::components::display::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
-use crate::components::forms::{ButtonVariant, ConfirmDialog, Field, Select, dialog_buttons, form, open_dialog_button};
+use crate::components::forms::{
+    ButtonVariant, CheckBox, ConfirmDialog, Field, Select, dialog_buttons, form, open_dialog_button,
+};
 use crate::components::layout::{Dialog, Toasts};
 use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
@@ -135,11 +137,25 @@ pub(super) fn label_and_maintenance_dialogs(
 fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
     let (start_delay, duration, reason) =
         (RwSignal::new("0".to_owned()), RwSignal::new("60".to_owned()), RwSignal::new(String::new()));
-    let (task, toasts) = (RequestTask::new(), Toasts::get());
+    let (task, toasts, replace) = (RequestTask::new(), Toasts::get(), RwSignal::new(false));
+    let conflict = task.field_error("replace");
+    let question = move || {
+        let message = conflict.get()?;
+        let label = "Replace that window, which ends it now";
+        Some(view! { <p class="field-error" role="alert">{message}</p><CheckBox label=label name="maintenance_replace" value=replace/> }.boxed())
+    };
     let submit = task.callback(move || async move {
+        // The choice applies only to the window that the form has just shown.
+        let replace = replace.try_update(std::mem::take).unwrap_or_default();
         let minutes = |field: RwSignal<String>| field.with_untracked(|text| text.parse().unwrap_or_default());
-        rpc::fleet::set_maintenance(id.get_value(), minutes(start_delay), minutes(duration), reason.get_untracked())
-            .await?;
+        rpc::fleet::set_maintenance(
+            id.get_value(),
+            minutes(start_delay),
+            minutes(duration),
+            reason.get_untracked(),
+            replace,
+        )
+        .await?;
         toasts.show("Maintenance window scheduled");
         let _ = open.try_set(false);
         Ok(())
@@ -156,6 +172,7 @@ fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView
         <Select label="Start" name="maintenance_begins" value=start_delay options=start_options error=task.field_error("from")/>
         <Select label="Duration" name="maintenance_lasts" value=duration options=duration_options error=task.field_error("until")/>
         <Field label="Reason" name="maintenance_reason" value=reason error=task.field_error("reason") hint="Shown to other users"/>
+        {move || question()}
     };
     form(task, submit, fields.into_any(), dialog_buttons("Schedule", task, open))
 }

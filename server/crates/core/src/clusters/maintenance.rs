@@ -26,8 +26,8 @@ impl Clusters {
         });
     }
 
-    /// Sets a maintenance window for the actor on the permit's cluster, replacing any window that the actor set
-    /// earlier. Returns `Conflict` while another user has a window.
+    /// Sets a maintenance window for the actor on the permit's cluster. A cluster has one window, so this returns
+    /// `Conflict` while another user has one, or if the actor's own would lose time without `replace`.
     pub async fn set_maintenance(
         &self,
         permit: &Permit<act::ConfigureClusters>,
@@ -35,14 +35,21 @@ impl Clusters {
     ) -> Result<Maintenance, CoreError> {
         let id = permit.cluster()?;
         let record = self.load_cluster_record(id).await?;
-        let (actor, now) = (permit.actor(), self.clock.now());
+        let (actor, now, replace) = (permit.actor(), self.clock.now(), new.replace);
         let maintenance = new.into_window(actor.label(), actor.user.clone(), now).map_err(Problem::invalid)?;
         let mut tx = self.store.begin().await?;
         let mut notes = tx.cluster_notes(id).await?;
-        if let Some(other) =
-            notes.maintenance.filter(|m| m.phase(now) != MaintenancePhase::Ended && m.user != actor.user)
-        {
-            return Err(maintenance_conflict(&record.name, &other).into());
+        if let Some(old) = notes.maintenance.filter(|m| m.phase(now) != MaintenancePhase::Ended) {
+            if old.user != actor.user {
+                return Err(maintenance_conflict(&record.name, &old).into());
+            }
+            if !maintenance.covers(&old, now) {
+                if !replace {
+                    return Err(replacement_conflict(&record.name, &old).into());
+                }
+                let draft = AuditDraft::by(actor, "maintenance.end", &record.name);
+                draft.detail(&format!("replaced, {}", describe_window(&old))).write(&mut tx, now).await?;
+            }
         }
         tx.set_maintenance(id, Some(&maintenance)).await?;
         let draft = AuditDraft::by(actor, "maintenance.begin", &record.name).detail(&describe_window(&maintenance));
@@ -121,6 +128,13 @@ impl Clusters {
         }
         Ok(())
     }
+}
+
+fn replacement_conflict(name: &str, own: &Maintenance) -> Problem {
+    let message =
+        format!("The new window would replace your maintenance window on {name} from {}", describe_window(own));
+    Problem { kind: ProblemKind::Conflict, ..Problem::field("replace", message) }
+        .with_detail("A cluster has one window. Set `replace`, or schedule the new window after this one has ended.")
 }
 
 /// The error for an action that another user's maintenance window blocks.

@@ -450,7 +450,12 @@ mod tests {
         );
         let row = row.expect("a row");
         let bea = UserId::from_random([9; 10]);
-        let new = NewMaintenance { from: None, until: now.plus_millis(3_600_000), reason: "new disks".into() };
+        let new = NewMaintenance {
+            from: None,
+            until: now.plus_millis(3_600_000),
+            reason: "new disks".into(),
+            replace: false,
+        };
         let mut tx = store.begin().await.expect("begins");
         tx.set_maintenance(&cluster, Some(&new.into_window("bea".into(), bea.clone(), now).expect("valid window")))
             .await

@@ -30,8 +30,12 @@ async fn has_finding(fixture: &Fixture, code: FindingCode) -> bool {
 async fn quorum_loss_alert_fires_after_maintenance_ends_and_is_not_duplicated_by_a_restart() {
     let mut fixture = Fixture::with_data(3, 0).await;
     let configure = fixture.permit::<act::ConfigureClusters>().await;
-    let window =
-        NewMaintenance { from: None, until: fixture.console.now().plus_millis(3_600_000), reason: "disks".into() };
+    let window = NewMaintenance {
+        from: None,
+        until: fixture.console.now().plus_millis(3_600_000),
+        reason: "disks".into(),
+        replace: false,
+    };
     fixture.console.clusters.set_maintenance(&configure, window).await.unwrap();
     fixture.etcd.member_mut(1).kill();
     fixture.etcd.member_mut(2).kill();

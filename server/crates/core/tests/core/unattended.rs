@@ -22,7 +22,12 @@ async fn each_kind_of_work_waits_for_its_own_conditions() {
     fixture.insert_running_operation(1, "restore_in_place").await;
     assert_eq!(holds().await, [Some(Hold::Operation), Some(Hold::Restore), None, None, None]);
 
-    let request = NewMaintenance { from: None, until: fixture.console.now().plus_millis(HOUR), reason: "disks".into() };
+    let request = NewMaintenance {
+        from: None,
+        until: fixture.console.now().plus_millis(HOUR),
+        reason: "disks".into(),
+        replace: false,
+    };
     fixture.console.clusters.set_maintenance(&fixture.permit().await, request).await.unwrap();
     let (window, clock) = (Some(Hold::Window), Some(Hold::Clock));
     assert_eq!(holds().await, [window, window, window, None, None]);

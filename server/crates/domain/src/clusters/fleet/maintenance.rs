@@ -47,6 +47,11 @@ impl Maintenance {
             MaintenancePhase::Planned
         }
     }
+
+    /// Whether this window includes all the time that is left of `other` at `now`.
+    pub fn covers(&self, other: &Self, now: Timestamp) -> bool {
+        self.from <= other.from.max(now) && self.until >= other.until
+    }
 }
 
 /// A request to set a maintenance window.
@@ -60,6 +65,9 @@ pub struct NewMaintenance {
     pub until: Timestamp,
     /// Reason, shown to users who are blocked by the window.
     pub reason: String,
+    /// Replace your current or planned window even if the new one does not include all of its remaining time.
+    #[serde(default)]
+    pub replace: bool,
 }
 
 impl NewMaintenance {
@@ -99,7 +107,7 @@ mod tests {
 
     fn request_window(from: Option<i64>, until: i64, reason: &str) -> Result<Maintenance, Vec<String>> {
         let from = from.map(|millis| NOW.plus_millis(millis));
-        let new = NewMaintenance { from, until: NOW.plus_millis(until), reason: reason.into() };
+        let new = NewMaintenance { from, until: NOW.plus_millis(until), reason: reason.into(), replace: false };
         let fields = |errors: Vec<FieldError>| errors.into_iter().map(|errors| errors.field).collect();
         new.into_window("anna".into(), UserId::from_random([1; 10]), NOW).map_err(fields)
     }
@@ -113,6 +121,14 @@ mod tests {
             [phase_at(999), phase_at(1000), phase_at(1999), phase_at(2000)],
             [MaintenancePhase::Planned, MaintenancePhase::Active, MaintenancePhase::Active, MaintenancePhase::Ended]
         );
+    }
+
+    #[test]
+    fn window_covers_another_only_with_all_of_its_remaining_time() {
+        let window = |from, until| request_window(Some(from), until, "x").expect("maintenance");
+        let covers = |from, until, now| window(from, until).covers(&window(1000, 3000), NOW.plus_millis(now));
+        assert!(covers(1000, 3000, 0) && covers(0, 4000, 0) && covers(2000, 4000, 2000));
+        assert!(!covers(2000, 4000, 0) && !covers(0, 2000, 0) && !covers(5000, 6000, 2000));
     }
 
     #[test]
