@@ -32,7 +32,7 @@ const readManifests = async () => {
 const baseline = await seconds(() => Promise.all(Array.from({ length: PARALLEL_READS }, readManifests)));
 
 const value = await withConsole([1], ({ api }) => seconds(async () => {
-  const { id } = await api.post("/vaults", { name: "bench", place, secret_access_key: "bench" });
+  const { id } = await api.post("/vaults", { name: "bench", place, secret_access_key: "bench", encryption: "none" });
   const scan = await until("the scan", 600, async () => (await api.get(`/vaults/${id}`)).last_scan, 250);
   if (scan.added !== SNAPSHOTS) throw new Error(`incomplete scan: ${JSON.stringify(scan)}`);
 }));

@@ -44,7 +44,7 @@ async function startSite(factor) {
   // The host only needs a history, so its port is closed.
   await api.post("/hosts", { hosts: [{ target: `ops@127.0.0.1:${await anyPort()}`, name: "bench" }] });
   const [{ id: host }] = await api.list("/hosts");
-  const { id: vault } = await api.post("/vaults", { name: "bench", place: { kind: "local", directory } });
+  const { id: vault } = await api.post("/vaults", { name: "bench", place: { kind: "local", directory }, encryption: "none" });
   await empty.stop();
 
   const hour = Date.now() - 3_600_000;

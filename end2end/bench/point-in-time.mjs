@@ -275,7 +275,7 @@ async function bucketRows(site, id) {
   const segments = () => [...objects].filter(([name]) => name.endsWith(".seg"));
   const segmentRequests = () => requests.filter(({ name }) => name.endsWith(".seg"));
   await callKv(site, "put", { key: btoa("/lost/key"), value: btoa("1") });
-  await enable(site, id, (await site.api.post("/vaults", { name: "bucket", place, secret_access_key: "bench" })).id);
+  await enable(site, id, (await site.api.post("/vaults", { name: "bucket", place, secret_access_key: "bench", encryption: "none" })).id);
 
   await tool("seed", site.etcd.client, 10 * SEGMENTS, 1000, 10);
   const params = await deleteFolder(site, id, "lost");

@@ -228,7 +228,7 @@ test("all backups stand on one page, and a vault is tried before it is kept", as
 test("a snapshot that fails is an alarm in the fleet and on the cluster's pages", async ({ page, console: server, cluster }) => {
   test.setTimeout(120_000);
   const place = mkdtempSync(`${tmpdir()}/quorate-vault-`);
-  const vault = await server.api.post("/vaults", { name: "going", place: { kind: "local", directory: `${place}/vault` } });
+  const vault = await server.api.post("/vaults", { name: "going", place: { kind: "local", directory: `${place}/vault` }, encryption: "none" });
   try {
     // Its directory becomes a file: nothing can be written there any more.
     rmSync(`${place}/vault`, { recursive: true });

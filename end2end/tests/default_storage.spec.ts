@@ -95,12 +95,12 @@ test("a restore finishes while the default storage is full, hangs or refuses con
   };
 
   const place = { kind: "s3", endpoint: `http://127.0.0.1:${s3.port}`, bucket: s3.bucket, access_key_id: s3.key };
-  const { id: vault } = await api.post("/vaults", { name: "offsite", place, secret_access_key: s3.secret, budget: "1" });
+  const { id: vault } = await api.post("/vaults", { name: "offsite", place, secret_access_key: s3.secret, budget: "1", encryption: "none" });
   await api.call("PUT", "/console/default-vault", { vault, move_schedules: true });
   await restore("size limit");
 
   // A snapshot that hangs in the bucket occupies the cluster's only slot.
-  await api.call("PUT", `/vaults/${vault}`, { name: "offsite", place });
+  await api.call("PUT", `/vaults/${vault}`, { name: "offsite", place, budget: null });
   await api.healthy("demo", 1, 60);
   s3Process.kill("SIGSTOP");
   const stuck = await api.post(`/clusters/${cluster}/snapshots`);

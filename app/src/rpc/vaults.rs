@@ -32,9 +32,6 @@ calls! {
     /// Chooses the console's default storage.
     admin fn set_default_vault(choice: snapshots::DefaultVault) -> ();
 
-    /// Encrypts storage that has no key with a new age identity.
-    admin fn generate_vault_identity(id: VaultId) -> snapshots::Vault;
-
     /// Returns a generated identity, until it is marked as saved.
     admin fn unsaved_vault_identity(id: VaultId) -> String;
 

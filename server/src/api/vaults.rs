@@ -9,10 +9,10 @@ use http::StatusCode;
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_core::permit::act;
 use quorate_domain::VaultId;
-use quorate_domain::backups::snapshots::{DefaultVault, NewVault, StorageScan, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{DefaultVault, Encryption, NewVault, StorageScan, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use secrecy::SecretString;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Backup storage settings and secrets.
@@ -28,26 +28,51 @@ pub struct StorageRequest {
     pub budget: Option<JsonU64>,
     /// The age recipient (`age1…`) to encrypt new snapshots for.
     pub recipient: Option<String>,
-    /// Secret access key for S3-compatible storage. Omit it to keep the stored key.
+    /// Required instead of `recipient` for new storage, and to turn encryption off.
+    pub encryption: Option<Encryption>,
+    /// Secret access key for S3-compatible storage. Omit it to keep the stored key, unless the endpoint changes.
     #[schema(value_type = Option<String>, format = Password)]
     pub secret_access_key: Option<SecretString>,
     /// The session token of a temporary access key. Send it together with `secret_access_key`; a new secret without it
     /// deletes the stored token.
     #[schema(value_type = Option<String>, format = Password)]
     pub session_token: Option<SecretString>,
-    /// The age identity (`AGE-SECRET-KEY-1…`) that decrypts snapshots. Omit it to keep the stored identity. An empty
-    /// string deletes it.
+    /// The age identity (`AGE-SECRET-KEY-1…`) that decrypts snapshots. It is added to the stored identities, which
+    /// older files need. An empty string deletes all of them.
     #[schema(value_type = Option<String>, format = Password)]
     pub identity: Option<SecretString>,
 }
 
 impl StorageRequest {
     fn split(self) -> (NewVault, NewVaultSecrets) {
-        let Self { name, place, budget, recipient, secret_access_key, session_token, identity } = self;
+        let Self { name, place, budget, recipient, encryption, secret_access_key, session_token, identity } = self;
         (
-            NewVault { name, location: place, budget, recipient },
+            NewVault { name, location: place, budget, recipient, encryption },
             NewVaultSecrets { secret_access_key, session_token, identity },
         )
+    }
+}
+
+/// Saved backup storage.
+#[derive(Serialize, ToSchema)]
+pub struct SavedVault {
+    #[serde(flatten)]
+    vault: Vault,
+    /// The age identity, only after `"encryption": "generate"`. Keep it on another machine: without it, the backups
+    /// are lost with the console.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = Password)]
+    identity: Option<String>,
+}
+
+impl SavedVault {
+    async fn new(state: &AppState, caller: &Caller, vault: Vault, generated: bool) -> Result<Self, ApiProblem> {
+        if !generated {
+            return Ok(Self { vault, identity: None });
+        }
+        let permit = caller.permit::<act::ReadSnapshots>(&state.console).await?;
+        let file = state.console.backups.unsaved_vault_identity(&permit, &vault.id).await?;
+        Ok(Self { vault, identity: Some(file.trim_end().to_owned()) })
     }
 }
 
@@ -62,17 +87,19 @@ pub async fn list_vaults(State(state): State<AppState>, caller: Caller) -> Resul
 
 /// Add backup storage
 ///
-/// The location is tested before it is saved.
+/// The location is tested before it is saved. The request needs either `recipient` or `encryption`.
 #[utoipa::path(post, path = "/api/v1/vaults", tag = "snapshots", request_body = StorageRequest,
-    responses((status = 201, body = Vault)))]
+    responses((status = 201, body = SavedVault)))]
 pub async fn create_vault(
     State(state): State<AppState>,
     caller: Caller,
     Body(request): Body<StorageRequest>,
-) -> Result<(StatusCode, Json<Vault>), ApiProblem> {
+) -> Result<(StatusCode, Json<SavedVault>), ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
     let (vault, secrets) = request.split();
-    Ok((StatusCode::CREATED, Json(state.console.backups.create_vault(&permit, vault, secrets).await?)))
+    let generated = vault.encryption == Some(Encryption::Generate);
+    let vault = state.console.backups.create_vault(&permit, vault, secrets).await?;
+    Ok((StatusCode::CREATED, Json(SavedVault::new(&state, &caller, vault, generated).await?)))
 }
 
 /// Get a backup storage location
@@ -91,16 +118,18 @@ pub async fn get_vault(
 ///
 /// The new settings are tested before they are saved.
 #[utoipa::path(put, path = "/api/v1/vaults/{id}", tag = "snapshots", params(("id" = VaultId, Path)),
-    request_body = StorageRequest, responses((status = 200, body = Vault)))]
+    request_body = StorageRequest, responses((status = 200, body = SavedVault)))]
 pub async fn edit_vault(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<VaultId>,
     Body(request): Body<StorageRequest>,
-) -> Result<Json<Vault>, ApiProblem> {
+) -> Result<Json<SavedVault>, ApiProblem> {
     let permit = caller.permit::<act::ManageSnapshots>(&state.console).await?;
     let (vault, secrets) = request.split();
-    Ok(Json(state.console.backups.edit_vault(&permit, &id, vault, secrets).await?))
+    let generated = vault.encryption == Some(Encryption::Generate);
+    let vault = state.console.backups.edit_vault(&permit, &id, vault, secrets).await?;
+    Ok(Json(SavedVault::new(&state, &caller, vault, generated).await?))
 }
 
 /// Remove backup storage from the console

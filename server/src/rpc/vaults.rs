@@ -54,11 +54,6 @@ impl Calls for RequestContext {
         Ok(self.console.backups.set_default_vault(&permit, &choice).await?)
     }
 
-    async fn generate_vault_identity(&self, id: VaultId) -> Result<snapshots::Vault, Problem> {
-        let permit = self.authorize::<act::ManageSnapshots>().await?;
-        Ok(self.console.backups.generate_vault_identity(&permit, &id).await?)
-    }
-
     async fn unsaved_vault_identity(&self, id: VaultId) -> Result<String, Problem> {
         let permit = self.authorize::<act::ReadSnapshots>().await?;
         Ok(self.console.backups.unsaved_vault_identity(&permit, &id).await?)

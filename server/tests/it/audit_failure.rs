@@ -41,7 +41,7 @@ async fn nothing_changes_if_the_audit_record_cannot_be_written() {
         ("PUT USER/key-rules", json!([{"cluster": fixture.cluster, "prefix": "/a", "read": true}]), "USER/key-rules#"),
         ("POST /silences", silence, "/silences#"),
         ("POST /hosts", json!({"hosts": [{"target": "ops@127.0.0.1:1"}]}), "/hosts#"),
-        ("POST /vaults", json!({"name": "other", "place": place}), "/vaults#/1/id"),
+        ("POST /vaults", json!({"name": "other", "place": place, "encryption": "none"}), "/vaults#/1/id"),
         ("POST /operations", start_request_body("delete_keys", &plan), "/operations#/1/id"),
         ("POST CLUSTER/snapshots", json!({}), "/snapshots#"),
         ("PUT CLUSTER/continuous-backup", json!({"enabled": true}), "CLUSTER/continuous-backup#"),

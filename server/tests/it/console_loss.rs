@@ -223,7 +223,12 @@ async fn recovery_sheet_selects_the_newest_data_instead_of_the_newest_file() {
         (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await, start_process(&[]).await);
     let cluster = adopt(&app, "orders", &etcd).await;
     let storage = offsite.path().join("storage");
-    let vault = app.post("/vaults", json!({"name": "offsite", "place": {"kind": "local", "directory": storage}})).await;
+    let vault = app
+        .post(
+            "/vaults",
+            json!({"name": "offsite", "place": {"kind": "local", "directory": storage}, "encryption": "none"}),
+        )
+        .await;
     let vault = vault["id"].expect_str();
     let old = text(&take_snapshot(&app, &cluster, Some(vault)).await["name"]);
     let latest = text(&take_snapshot(&app, &cluster, Some(vault)).await["name"]);

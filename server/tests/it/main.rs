@@ -40,6 +40,7 @@ mod soak_full_disk;
 #[cfg(test)]
 mod soak_nginx;
 mod storage;
+mod storage_keys;
 mod streams;
 mod support;
 mod surface;

@@ -34,7 +34,7 @@ impl Api {
 fn storage_body(scheme: &str, server: &Server) -> Value {
     let endpoint = format!("{scheme}://{}", server.address);
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "access_key_id": ACCESS_KEY_ID});
-    json!({"name": "remote", "place": location, "secret_access_key": SECRET_ACCESS_KEY})
+    json!({"name": "remote", "place": location, "secret_access_key": SECRET_ACCESS_KEY, "encryption": "none"})
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,6 +56,18 @@ async fn s3_session_token_is_stored_with_its_access_key_and_never_returned() {
     assert_eq!(problem["fields"][0]["field"], "session_token", "a new key drops the old token: {problem}");
     body["secret_access_key"] = Value::Null;
     assert!(api.expect_storage_error(&body, "session_token").await.contains("Enter the secret access key"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_access_key_is_not_used_for_another_endpoint() {
+    let (server, other) = (Server::start().await, Server::start().await);
+    let (_app, api) = app_with_allowed_buckets(&[]).await;
+    let path = api.create_storage(&storage_body("http", &server)).await;
+
+    let moved = storage_body("http", &other);
+    let without_secret = json!({"name": "remote", "place": moved["place"]});
+    api.try_put(&path, without_secret).await.assert_invalid("secret_access_key");
+    api.try_put(&path, moved).await.assert_success();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +106,8 @@ async fn switching_to_the_aws_credential_chain_needs_an_allowed_bucket_and_delet
     let server = Server::start().await;
     let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
-    let (body, entry) = (json!({"name": "remote", "place": location}), format!("{endpoint}/{BUCKET}"));
+    let (body, entry) =
+        (json!({"name": "remote", "place": location, "encryption": "none"}), format!("{endpoint}/{BUCKET}"));
     let (_app, api) = app_with_allowed_buckets(&[]).await;
     let message = api.expect_storage_error(&body, "credentials").await;
     assert!(message.contains(&format!("Add \"{entry}\" to aws_credential_buckets")), "{message}");

@@ -14,7 +14,7 @@ use crate::error::AppError;
 use crate::rpc;
 use crate::session::SecretInput;
 use leptos::prelude::*;
-use quorate_domain::backups::snapshots::{DefaultVault, NewVault, S3Credentials, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{DefaultVault, Encryption, NewVault, S3Credentials, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{Problem, VaultId};
@@ -90,6 +90,7 @@ struct VaultInput {
     checksums: bool,
     budget: String,
     recipient: String,
+    encryption: Option<Encryption>,
 }
 
 impl VaultInput {
@@ -145,6 +146,7 @@ impl VaultInput {
             location: vault_location,
             budget: budget.as_ref().ok().copied().flatten(),
             recipient,
+            encryption: self.encryption,
         };
         let errors: Vec<FieldError> = vault.validate().into_iter().chain(budget.err()).collect();
         if errors.is_empty() { Ok(vault) } else { Err(Problem::invalid(errors)) }
@@ -269,6 +271,11 @@ impl VaultForm {
             checksums: self.checksums.get_untracked(),
             budget: text(self.budget),
             recipient: if text(self.encryption) == EXISTING_KEY { text(self.recipient) } else { String::new() },
+            encryption: match text(self.encryption).as_str() {
+                GENERATED_KEY => Some(Encryption::Generate),
+                NO_KEY => Some(Encryption::None),
+                _ => None,
+            },
         }
     }
 
@@ -296,13 +303,12 @@ impl VaultForm {
             return Err(AppError(Problem::field("recipient", "Enter an age recipient, which starts with age1")));
         }
 
-        let mut saved = match self.id.get_value() {
+        let saved = match self.id.get_value() {
             Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
             None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
         };
         let _ = self.id.try_set_value(Some(saved.id.clone()));
         if encryption == GENERATED_KEY {
-            saved = rpc::vaults::generate_vault_identity(saved.id).await?;
             let _ = self.recipient.try_set(saved.recipient.clone().unwrap_or_default());
             let _ = self.encryption.try_set(EXISTING_KEY.to_owned());
         }
@@ -433,7 +439,7 @@ impl VaultForm {
     fn access_key_fields(self) -> AnyView {
         let is_existing_vault = self.id.with_value(Option::is_some);
         let hint = if is_existing_vault {
-            "Leave empty to keep the stored key and token."
+            "Leave empty to keep the stored key and token, unless the endpoint changes."
         } else {
             "Stored encrypted and never shown again."
         };
@@ -462,13 +468,13 @@ impl VaultForm {
 
     fn existing_key_fields(self) -> AnyView {
         let hint = if self.has_identity {
-            "AGE-SECRET-KEY-…. Leave empty to keep the stored identity."
+            "AGE-SECRET-KEY-…, for a new recipient. The stored identities are kept for older files."
         } else {
             "AGE-SECRET-KEY-…, stored encrypted. Without it, the console can take and download snapshots, but \
              cannot open, test or restore them."
         };
         let remove_checkbox = self.has_identity.then(|| {
-            view! { <CheckBox label="Remove the stored identity" name="vault_forget_identity" value=self.remove_identity/> }
+            view! { <CheckBox label="Remove all stored identities" name="vault_forget_identity" value=self.remove_identity/> }
         });
         view! {
             <Field label="age recipient" name="vault_recipient" value=self.recipient mono=true placeholder="age1…" hint="Public key that encrypts new files. The command age-keygen prints both keys." error=self.task.field_error("recipient")/>
@@ -487,12 +493,7 @@ mod tests {
     #[test]
     fn unedited_backup_storage_form_submits_the_original_settings() {
         let mut vault = sample::vault();
-        let to_request = |vault: &Vault| NewVault {
-            name: vault.name.clone(),
-            location: vault.location.clone(),
-            budget: vault.budget,
-            recipient: vault.recipient.clone(),
-        };
+        let to_request = |vault: &Vault| NewVault::from(vault);
         assert_eq!(VaultInput::from_vault(&vault).to_request(), Ok(to_request(&vault)));
         vault.location = VaultLocation::S3 {
             endpoint: "https://s3.example.org".into(),

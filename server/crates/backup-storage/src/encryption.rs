@@ -28,13 +28,39 @@ pub(crate) fn parse_recipient(text: &str) -> Result<Recipient, VaultError> {
     })
 }
 
-pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError> {
-    let line = text.expose_secret().lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
-    line.and_then(|line| line.parse().ok()).ok_or_else(|| VaultError::Setting {
+fn key_lines(file: &SecretString) -> impl Iterator<Item = &str> {
+    file.expose_secret().lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+fn invalid_identity() -> VaultError {
+    VaultError::Setting {
         field: "identity",
         message: "Invalid age identity; enter the secret key from `age-keygen`, which starts with AGE-SECRET-KEY-1"
             .into(),
-    })
+    }
+}
+
+/// Parses an age identity file. The result is never empty.
+pub(crate) fn parse_identities(file: &SecretString) -> Result<Vec<Identity>, VaultError> {
+    let identities: Vec<Identity> = key_lines(file).filter_map(|line| line.parse().ok()).collect();
+    if identities.is_empty() { Err(invalid_identity()) } else { Ok(identities) }
+}
+
+/// Returns an identity file with the identities of `stored`, followed by the new ones in `entered`.
+pub fn add_identities(stored: Option<&SecretString>, entered: &SecretString) -> Result<SecretString, VaultError> {
+    let entered_identities = parse_identities(entered)?;
+    if entered_identities.len() != key_lines(entered).count() {
+        return Err(invalid_identity());
+    }
+
+    let mut file = String::new();
+    for identity in stored.map(parse_identities).transpose()?.into_iter().flatten().chain(entered_identities) {
+        let line = identity.to_string();
+        if !file.contains(line.expose_secret()) {
+            file.extend([line.expose_secret(), "\n"]);
+        }
+    }
+    Ok(file.into())
 }
 
 /// Returns a new age identity and its recipient.
@@ -43,8 +69,9 @@ pub fn generate_identity() -> (SecretString, String) {
     (identity.to_string(), identity.to_public().to_string())
 }
 
-pub fn recipient_of_identity(text: &SecretString) -> Result<String, VaultError> {
-    Ok(parse_identity(text)?.to_public().to_string())
+/// Returns the recipient of each identity in an age identity file.
+pub fn recipients_of(file: &SecretString) -> Result<Vec<String>, VaultError> {
+    Ok(parse_identities(file)?.iter().map(|identity| identity.to_public().to_string()).collect())
 }
 
 pub(crate) enum EncryptingWriter {
@@ -111,7 +138,8 @@ pub async fn decrypt_if_encrypted(file: Chunks, identities: &[SecretString]) -> 
         return Ok(file);
     }
 
-    let identities: Vec<Identity> = identities.iter().filter_map(|text| parse_identity(text).ok()).collect();
+    let identities: Vec<Identity> =
+        identities.iter().filter_map(|file| parse_identities(file).ok()).flatten().collect();
     let file = file.map_err(|error| VaultError::Source { message: error.to_string() }).boxed();
     match decrypt("it", &identities, file).await {
         Ok(plain) => Ok(plain.map_err(io::Error::other).boxed()),

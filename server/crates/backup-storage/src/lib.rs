@@ -18,7 +18,7 @@ mod vault;
 mod writer;
 
 pub use checksums::{ContentKind, InvalidDatabase, StreamSummary, StreamVerifier};
-pub use encryption::{decrypt_if_encrypted, generate_identity, recipient_of_identity};
+pub use encryption::{add_identities, decrypt_if_encrypted, generate_identity, recipients_of};
 pub use error::VaultError;
 pub use s3::AwsChain;
 pub use unpack::{UnpackedDatabase, unpack};

@@ -37,7 +37,7 @@ pub struct VaultSecrets {
     pub session_token: Option<SecretString>,
     /// The process's own credentials, for a bucket without an access key. The default permits no bucket.
     pub aws_chain: AwsChain,
-    /// The age identity (`AGE-SECRET-KEY-1…`), which is required to read encrypted files.
+    /// The age identities (`AGE-SECRET-KEY-1…`), one per line, which are required to read encrypted files.
     pub identity: Option<SecretString>,
 }
 
@@ -59,7 +59,7 @@ pub struct FileStream {
 pub struct Vault {
     pub(crate) backend: Backend,
     recipient: Option<Recipient>,
-    identity: Option<Arc<Identity>>,
+    identities: Option<Arc<[Identity]>>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,8 +104,8 @@ impl Vault {
             }
         };
         let recipient = recipient.map(encryption::parse_recipient).transpose()?;
-        let identity = secrets.identity.as_ref().map(encryption::parse_identity).transpose()?.map(Arc::new);
-        Ok(Self { backend, recipient, identity })
+        let identities = secrets.identity.as_ref().map(encryption::parse_identities).transpose()?.map(Arc::from);
+        Ok(Self { backend, recipient, identities })
     }
 
     /// Whether new snapshots are encrypted. Their names must then end in `.age`.
@@ -114,7 +114,7 @@ impl Vault {
     }
 
     pub fn can_decrypt(&self) -> bool {
-        self.identity.is_some()
+        self.identities.is_some()
     }
 
     /// How many small files to read or delete at once. A request to a bucket mostly waits, whereas a local one needs a
@@ -287,14 +287,14 @@ impl Vault {
 
     /// Reads a file, decrypting it if its name ends in `.age`.
     pub async fn read_decrypted(&self, name: &str) -> Result<ByteStream, VaultError> {
-        let identity = match (names::is_encrypted(name), &self.identity) {
+        let identities = match (names::is_encrypted(name), &self.identities) {
             (false, _) => None,
-            (true, Some(identity)) => Some(identity),
+            (true, Some(identities)) => Some(identities),
             (true, None) => return Err(VaultError::NoIdentity { name: name.to_owned() }),
         };
         let stream = self.read(name, None).await?.stream;
-        match identity {
-            Some(identity) => encryption::decrypt(name, std::slice::from_ref(identity), stream).await,
+        match identities {
+            Some(identities) => encryption::decrypt(name, identities, stream).await,
             None => Ok(stream),
         }
     }

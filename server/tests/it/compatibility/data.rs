@@ -177,7 +177,7 @@ impl ReleaseFixture {
     async fn assert_new_console_discovers_the_snapshots(&self) {
         let (_app, api) = App::with_admin_api().await;
         let old = self.api.get("/vaults").await[0].take();
-        let vault = api.post("/vaults", json!({"name": "old", "place": old["place"]})).await;
+        let vault = api.post("/vaults", json!({"name": "old", "place": old["place"], "encryption": "none"})).await;
         let path = format!("/vaults/{}", vault["id"].as_str().unwrap());
         assert_eq!(api.post(&format!("{path}/scan"), json!({})).await["problems"], json!([]));
         assert_ne!(old["snapshots"], 0);

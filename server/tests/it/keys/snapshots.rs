@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 impl ClusterFixture {
     /// Takes a snapshot and waits until its state is `good`.
-    pub(super) async fn take_snapshot(&self) -> Value {
+    pub(crate) async fn take_snapshot(&self) -> Value {
         let path = format!("/clusters/{}/snapshots", self.cluster);
         let started = self.admin.post(&path, json!({})).await;
         let path = format!("/snapshots/{}", started["id"].expect_str());

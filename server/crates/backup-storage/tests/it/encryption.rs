@@ -6,7 +6,7 @@ use crate::support::{
 };
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
-use quorate_backup_storage::{ContentKind, VaultError, names, recipient_of_identity};
+use quorate_backup_storage::{ContentKind, VaultError, add_identities, names, recipients_of};
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db.age";
 
@@ -19,7 +19,7 @@ fn age_key_pair() -> (String, String) {
 async fn encrypted_file_is_readable_only_with_its_identity() {
     let dir = private_dir();
     let (recipient, identity) = age_key_pair();
-    assert_eq!(recipient_of_identity(&format!("# made today\n\n{identity}\n").into()).unwrap(), recipient);
+    assert_eq!(recipients_of(&format!("# made today\n\n{identity}\n").into()).unwrap(), [recipient.as_str()]);
     let vault = local_vault_with_keys(dir.path(), Some(&recipient), Some(&identity)).unwrap();
     assert!(vault.encrypts() && vault.can_decrypt());
     let bytes = pseudo_random_bytes(1_000_003);
@@ -37,6 +37,17 @@ async fn encrypted_file_is_readable_only_with_its_identity() {
         vault.writer("plain.db", ContentKind::Other, None).await.is_err(),
         "an encrypting vault rejects plain files"
     );
+}
+
+#[test]
+fn entered_identities_are_appended_once_and_must_all_be_valid() {
+    let ((old_recipient, old), (new_recipient, new)) = (age_key_pair(), age_key_pair());
+    let add = |entered: String| add_identities(Some(&format!("# old\n{old}").into()), &entered.into());
+    let file = add(format!("# both\r\n{new}\r\n{old}\r\n")).unwrap();
+    assert_eq!(recipients_of(&file).unwrap(), [old_recipient, new_recipient]);
+    for invalid in ["# only a comment".to_owned(), format!("{new}\n{}", &old[..40])] {
+        assert_eq!(add(invalid).unwrap_err().field(), Some("identity"));
+    }
 }
 
 #[tokio::test]

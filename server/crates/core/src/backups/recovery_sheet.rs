@@ -20,12 +20,13 @@ impl Backups {
     pub async fn recovery_sheet(&self, permit: &Permit<act::ManageSnapshots>) -> Result<String, CoreError> {
         let (mut keys, mut locations, mut newest_backups) = (String::new(), String::new(), Vec::new());
         let mut external = Vec::new();
-        for vault in self.store.vaults().await?.into_iter().map(|row| row.vault) {
+        for row in self.store.vaults().await? {
+            let (recipients, vault) = (self.stored_recipients(&row).await?, row.vault);
             let is_external = self.is_outside_data_directory(&vault.location);
             let note = if is_external { "" } else { " (lost with the console's machine)" };
             locations += &format!("- {:?}: {}{note}\n", vault.name, location_arguments(&vault.location));
             if is_external {
-                keys += &storage_keys(&vault);
+                keys += &storage_keys(&vault, &recipients);
                 external.push(vault.clone());
                 let newest = self.store.console_backups_in_vault(&vault.id).await?.into_iter().next();
                 newest_backups.extend(newest.map(|backup| (backup.at, vault)));
@@ -90,7 +91,7 @@ impl Backups {
             preparation += &format!("\n{}", write_ca_command(ca_certificate));
             source += " --ca-certificate storage-ca.pem";
         }
-        if vault.recipient.is_some() {
+        if vault.recipient.is_some() || vault.has_identity {
             source += " --identity identity.txt";
         }
 
@@ -116,7 +117,7 @@ fn location_arguments(location: &VaultLocation) -> String {
     }
 }
 
-fn storage_keys(Vault { name, location, recipient, .. }: &Vault) -> String {
+fn storage_keys(Vault { name, location, recipient, .. }: &Vault, stored_recipients: &[String]) -> String {
     let mut keys = String::new();
     if matches!(location, VaultLocation::S3 { .. }) && !location.uses_aws_chain() {
         keys += &format!(
@@ -125,6 +126,11 @@ fn storage_keys(Vault { name, location, recipient, .. }: &Vault) -> String {
     }
     if let Some(recipient) = recipient {
         keys += &format!("- For {name:?}: the age identity of {}. Save it as identity.txt.\n", recipient.trim());
+    }
+    for earlier in
+        stored_recipients.iter().filter(|stored| Some(stored.as_str()) != recipient.as_deref().map(str::trim))
+    {
+        keys += &format!("- For older files in {name:?}: the age identity of {earlier}. Add it to identity.txt.\n");
     }
     keys
 }

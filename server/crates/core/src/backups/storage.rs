@@ -4,7 +4,7 @@
 mod access_key;
 mod defaults;
 mod destination;
-mod generated_identity;
+mod identities;
 mod overlap;
 mod relocate;
 
@@ -15,7 +15,7 @@ use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use quorate_backup_storage::{Vault as Storage, VaultError, VaultSecrets};
-use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{Encryption, NewVault, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{Action, Problem, ProblemKind, Scope, SecretId, VaultId};
@@ -32,6 +32,7 @@ pub struct NewVaultSecrets {
     /// The session token of a temporary access key. Setting a new secret access key without a token deletes the stored
     /// token.
     pub session_token: Option<SecretString>,
+    /// Is added to the stored identities, which earlier files need.
     pub identity: Option<SecretString>,
 }
 
@@ -59,17 +60,22 @@ impl Backups {
         new: NewVault,
         secrets: NewVaultSecrets,
     ) -> Result<Vault, CoreError> {
-        let row = VaultRow { vault: self.new_vault_record(new)?, secret: None, identity: None };
-        let secrets = secrets.into_stored_form(&row.vault.location)?;
+        let generate = new.encryption == Some(Encryption::Generate);
+        let mut row = VaultRow { vault: self.new_vault_record(new, None)?, secret: None, identity: None };
+        let mut secrets = secrets.into_stored_form(&row.vault.location, None)?;
         let overlap_check = self.check_no_overlap(&row.vault).await?;
-        let storage = self.open_and_test(&row, &merge_secrets(&secrets, &VaultSecrets::default())).await?;
+        let storage = self.test_settings(&mut row, None, &mut secrets, generate).await?;
         let (row, now) = (self.with_secret_ids(row, &secrets), self.clock.now());
         let mut tx = self.store.begin().await?;
         overlap_check.ensure_locations_unchanged(&mut tx).await?;
         self.store_secrets(&mut tx, &row, &secrets).await?;
         tx.insert_vault(&row).await?;
+        tx.set_vault_identity_unsaved(&row.vault.id, row.vault.identity_unsaved).await?;
         let draft = AuditDraft::by(permit.actor(), "vault.create", &row.vault.name);
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, now).await?;
+        if let Some(draft) = identities::audit_draft(permit.actor(), &row.vault, None, &secrets, generate) {
+            draft.write(&mut tx, now).await?;
+        }
         tx.commit().await?;
         self.write_marker_to_new_storage(&row.vault, &storage).await;
         self.start_scan(&row.vault.id);
@@ -86,8 +92,9 @@ impl Backups {
         secrets: NewVaultSecrets,
     ) -> Result<Vault, CoreError> {
         let old = self.vault_row(id).await?;
-        let vault = Vault { id: old.vault.id.clone(), at: old.vault.at, ..self.new_vault_record(new)? };
-        let secrets = secrets.into_stored_form(&vault.location)?;
+        let generate = new.encryption == Some(Encryption::Generate);
+        let vault = Vault { id: id.clone(), at: old.vault.at, ..self.new_vault_record(new, Some(&old.vault))? };
+        let mut secrets = secrets.into_stored_form(&vault.location, Some(&old.vault.location))?;
         if old.vault.own_snapshots() > 0 && !same_location(&old.vault.location, &vault.location) {
             let title = format!(
                 "Cannot change the location of {}: it contains {}",
@@ -107,10 +114,10 @@ impl Backups {
                 .into());
         }
         let vault = Vault { snapshots: old.vault.own_snapshots(), ..vault };
-        let row = VaultRow { vault, secret: old.secret.clone(), identity: old.identity.clone() };
+        let mut row = VaultRow { vault, secret: old.secret.clone(), identity: old.identity.clone() };
         let location_changed = old.vault.location != row.vault.location;
         let overlap_check = if location_changed { Some(self.check_no_overlap(&row.vault).await?) } else { None };
-        let storage = self.open_and_test(&row, &merge_secrets(&secrets, &self.vault_secrets(&old).await?)).await?;
+        let storage = self.test_settings(&mut row, Some(&old), &mut secrets, generate).await?;
         if row.vault.snapshots > 0 {
             self.verify_vault_location(&row.vault, &storage).await?;
         }
@@ -121,9 +128,7 @@ impl Backups {
         }
         self.store_secrets(&mut tx, &row, &secrets).await?;
         tx.update_vault(&row).await?;
-        if secrets.identity.is_some() {
-            tx.set_vault_identity_unsaved(id, false).await?;
-        }
+        tx.set_vault_identity_unsaved(id, row.vault.identity_unsaved).await?;
         for secret_ids in [(&old.secret, &row.secret), (&old.identity, &row.identity)] {
             if let (Some(secret), None) = secret_ids {
                 tx.delete_secret(secret).await?;
@@ -131,12 +136,30 @@ impl Backups {
         }
         let draft = AuditDraft::by(permit.actor(), "vault.edit", &row.vault.name);
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, self.clock.now()).await?;
+        if let Some(draft) = identities::audit_draft(permit.actor(), &row.vault, Some(&old.vault), &secrets, generate) {
+            draft.write(&mut tx, self.clock.now()).await?;
+        }
         tx.commit().await?;
         if row.vault.snapshots == 0 {
             self.write_marker_to_new_storage(&row.vault, &storage).await;
         }
         self.start_scan(id);
         Ok(self.vault_row(id).await?.vault)
+    }
+
+    /// Tests the storage with its new and kept secrets. Completes the age keys in `row` and `secrets`.
+    async fn test_settings(
+        &self,
+        row: &mut VaultRow,
+        old: Option<&VaultRow>,
+        secrets: &mut NewVaultSecrets,
+        generate: bool,
+    ) -> Result<Storage, CoreError> {
+        let (stored, old) = (self.vault_secrets(row).await?, old.map(|old| &old.vault));
+        identities::apply(&mut row.vault, old, stored.identity.as_ref(), &mut secrets.identity, generate)?;
+        let storage = self.open_and_test(row, &merge_secrets(secrets, &stored)).await?;
+        identities::protect_existing_files(&storage, old, secrets, generate).await?;
+        Ok(storage)
     }
 
     /// Writes the marker file to a location that a user has just configured and that passed its test.
@@ -194,8 +217,14 @@ impl Backups {
     async fn add_data_directory_vault(&self) -> Result<Option<VaultId>, CoreError> {
         let directory = self.config.data_dir.join(DEFAULT_DIRECTORY).display().to_string();
         let location = VaultLocation::Local { directory };
-        let new = NewVault { name: DEFAULT_VAULT_NAME.into(), location, budget: None, recipient: None };
-        let mut vault = match self.new_vault_record(new) {
+        let new = NewVault {
+            name: DEFAULT_VAULT_NAME.into(),
+            location,
+            budget: None,
+            recipient: None,
+            encryption: Some(Encryption::None),
+        };
+        let mut vault = match self.new_vault_record(new, None) {
             Ok(vault) => vault,
             // The data directory's path is not valid for backup storage, so a user must configure another location.
             Err(error) => {
@@ -262,12 +291,13 @@ impl Backups {
         Ok(storage)
     }
 
-    fn new_vault_record(&self, new: NewVault) -> Result<Vault, CoreError> {
-        let errors = new.validate();
+    fn new_vault_record(&self, new: NewVault, old: Option<&Vault>) -> Result<Vault, CoreError> {
+        let mut errors = new.validate();
+        let recipient = new.chosen_recipient(old).map_err(|error| errors.push(error)).unwrap_or_default();
         if !errors.is_empty() {
             return Err(Problem::invalid(errors).into());
         }
-        let NewVault { name, location: vault_location, budget, recipient } = new;
+        let NewVault { name, location: vault_location, budget, .. } = new;
         Ok(Vault {
             id: VaultId::from_random(self.random()),
             name: name.trim().to_owned(),

@@ -114,9 +114,12 @@ async fn console_backup_is_compressed_and_damage_makes_it_invalid() {
 async fn console_backup_is_encrypted_if_its_storage_has_an_age_recipient() {
     let fixture = Fixture::without_cluster().await;
     let identity = SecretString::from(IDENTITY);
-    let recipient = quorate_backup_storage::recipient_of_identity(&identity).unwrap();
-    let new_vault =
-        NewVault { recipient: Some(recipient), ..local_vault("sealed", &fixture.dir.path().join("sealed")) };
+    let recipient = quorate_backup_storage::recipients_of(&identity).unwrap().remove(0);
+    let new_vault = NewVault {
+        recipient: Some(recipient),
+        encryption: None,
+        ..local_vault("sealed", &fixture.dir.path().join("sealed"))
+    };
     let secrets = NewVaultSecrets { identity: Some(identity), ..NewVaultSecrets::default() };
     let vault = fixture.create_vault(new_vault, secrets).await.unwrap();
     let backup = fixture.back_up(Some(&vault.id)).await;

@@ -2,14 +2,15 @@
 
 use crate::support::snapshots::{IDENTITY, download_database, hourly, local_vault};
 use crate::support::{Fixture, assert_field_error, expect_problem};
-use quorate_backup_storage::recipient_of_identity;
+use quorate_backup_storage::recipients_of;
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::console_backup::NewConsoleSchedule;
 use quorate_domain::backups::continuous::ContinuousBackupSettings;
-use quorate_domain::backups::snapshots::{BackupSettings, DefaultVault};
-use quorate_domain::{ProblemKind, VaultId};
+use quorate_domain::backups::snapshots::{BackupSettings, DefaultVault, Encryption, NewVault, Vault};
+use quorate_domain::{Problem, ProblemKind, VaultId};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use tempfile::TempDir;
 
 const RECORD: ContinuousBackupSettings = ContinuousBackupSettings { enabled: true, vault: None, retention_hours: None };
@@ -105,16 +106,21 @@ async fn loss_of_the_only_storage_fails_a_manual_snapshot_but_not_an_upload() {
     fixture.console.stop().await;
 }
 
+async fn generate_key(fixture: &Fixture<()>, id: &VaultId, directory: &Path) -> Result<Vault, Problem> {
+    let settings = NewVault { encryption: Some(Encryption::Generate), ..local_vault("offsite", directory) };
+    fixture.edit_vault(id, settings, Default::default()).await
+}
+
 #[tokio::test]
 async fn generated_identity_can_be_read_until_it_is_saved() {
     let fixture = Fixture::without_cluster().await;
     let (backups, manage, read) = (&fixture.console.backups, fixture.permit().await, fixture.permit().await);
-    let (_dir, id) = add_external(&fixture).await;
+    let (dir, id) = add_external(&fixture).await;
 
-    let vault = backups.generate_vault_identity(&manage, &id).await.unwrap();
+    let vault = generate_key(&fixture, &id, dir.path()).await.unwrap();
     let identity = backups.unsaved_vault_identity(&read, &id).await.unwrap();
-    assert_eq!(Some(recipient_of_identity(&identity.into()).unwrap()), vault.recipient);
-    assert_field_error(&expect_problem(backups.generate_vault_identity(&manage, &id).await), "encryption", "already");
+    assert_eq!(recipients_of(&identity.into()).unwrap(), [vault.recipient.unwrap()]);
+    assert_field_error(&generate_key(&fixture, &id, dir.path()).await.unwrap_err(), "encryption", "already");
     let refusal = expect_problem(fixture.console.confirm_master_key_saved(&fixture.permit().await).await);
     assert!(refusal.title.contains("identity of offsite is not saved"), "{refusal:?}");
 
@@ -126,17 +132,26 @@ async fn generated_identity_can_be_read_until_it_is_saved() {
 #[tokio::test]
 async fn key_generation_neither_locks_out_existing_files_nor_reveals_an_entered_identity() {
     let fixture = Fixture::without_cluster().await;
-    let (backups, manage, read) = (&fixture.console.backups, fixture.permit().await, fixture.permit().await);
+    let (backups, read) = (&fixture.console.backups, fixture.permit().await);
     let (dir, id) = add_external(&fixture).await;
+    let enter = async |identity: &str| {
+        let secrets = NewVaultSecrets { identity: Some(identity.into()), ..Default::default() };
+        fixture.edit_vault(&id, local_vault("offsite", dir.path()), secrets).await
+    };
 
     let file = dir.path().join("earlier.db.age");
     std::fs::write(&file, "encrypted").unwrap();
-    assert_field_error(&expect_problem(backups.generate_vault_identity(&manage, &id).await), "encryption", "already");
-    std::fs::remove_file(file).unwrap();
+    assert_field_error(&generate_key(&fixture, &id, dir.path()).await.unwrap_err(), "encryption", "already");
+    std::fs::remove_file(&file).unwrap();
 
-    backups.generate_vault_identity(&manage, &id).await.unwrap();
-    let secrets = NewVaultSecrets { identity: Some(IDENTITY.into()), ..Default::default() };
-    fixture.edit_vault(&id, local_vault("offsite", dir.path()), secrets).await.unwrap();
-    assert_eq!(expect_problem(backups.unsaved_vault_identity(&read, &id).await).kind, ProblemKind::Conflict);
+    generate_key(&fixture, &id, dir.path()).await.unwrap();
+    let generated = backups.unsaved_vault_identity(&read, &id).await.unwrap();
+    enter(IDENTITY).await.unwrap();
+    assert_eq!(backups.unsaved_vault_identity(&read, &id).await.unwrap(), generated);
+
+    std::fs::write(&file, "encrypted").unwrap();
+    assert_field_error(&enter("").await.unwrap_err(), "identity", "not saved yet");
+    assert!(!enter(&generated).await.unwrap().identity_unsaved);
+    assert!(!enter("").await.unwrap().has_identity);
     fixture.console.stop().await;
 }

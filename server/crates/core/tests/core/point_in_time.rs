@@ -13,7 +13,7 @@ use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::continuous::{
     ChangeRange, ContinuousBackup, ContinuousBackupSettings, PointInTimeRequest,
 };
-use quorate_domain::backups::snapshots::{NewVault, Snapshot, VaultLocation};
+use quorate_domain::backups::snapshots::{Encryption, NewVault, Snapshot, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::FindingCode;
@@ -477,9 +477,13 @@ async fn assert_log_survives_console_database_loss(vault: NewVault, secrets: New
 async fn soak_encrypted_revision_log_survives_console_database_loss() {
     let directory = tempfile::tempdir().unwrap();
     let (path, identity) = (directory.path().join("encrypted"), IDENTITY.into());
-    let recipient = Some(quorate_backup_storage::recipient_of_identity(&identity).unwrap());
+    let recipient = Some(quorate_backup_storage::recipients_of(&identity).unwrap().remove(0));
     let secrets = NewVaultSecrets { identity: Some(identity), ..Default::default() };
-    assert_log_survives_console_database_loss(NewVault { recipient, ..local_vault("encrypted", &path) }, secrets).await;
+    assert_log_survives_console_database_loss(
+        NewVault { recipient, encryption: None, ..local_vault("encrypted", &path) },
+        secrets,
+    )
+    .await;
     let segments = segment_files(&path);
     assert_eq!(segments.len(), 2);
     assert!(segments.iter().all(|path| std::fs::read(path).unwrap().starts_with(b"age-encryption.org")));
@@ -497,7 +501,10 @@ fn s3_vault(server: &Server) -> (NewVault, NewVaultSecrets) {
         checksums: false,
     };
     let secrets = NewVaultSecrets { secret_access_key: Some(SECRET_ACCESS_KEY.into()), ..Default::default() };
-    (NewVault { name: "far".into(), location, budget: None, recipient: None }, secrets)
+    (
+        NewVault { name: "far".into(), location, budget: None, recipient: None, encryption: Some(Encryption::None) },
+        secrets,
+    )
 }
 
 #[tokio::test]

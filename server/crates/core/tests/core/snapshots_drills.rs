@@ -40,9 +40,9 @@ async fn insert_running_drill(fixture: &Fixture, id_seed: u8, snapshot: &Snapsho
 async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
     let fixture = Fixture::with_data(1, 0).await;
     let identity = SecretString::from(IDENTITY);
-    let recipient = Some(quorate_backup_storage::recipient_of_identity(&identity).unwrap());
+    let recipient = Some(quorate_backup_storage::recipients_of(&identity).unwrap().remove(0));
     let Vault { id, name, location, .. } = fixture.vault().await;
-    let encrypted_vault = NewVault { name, location, budget: None, recipient };
+    let encrypted_vault = NewVault { name, location, budget: None, recipient, encryption: None };
     fixture.edit_vault(&id, encrypted_vault.clone(), NewVaultSecrets::default()).await.unwrap();
     let row = fixture.take_snapshot().await;
     assert_eq!((row.encrypted, row.locked, row.problem.as_str()), (true, true, ""));

@@ -6,7 +6,7 @@ use futures::StreamExt;
 use quorate_backup_storage::names;
 use quorate_core::backups::snapshots::{DownloadRange, NewUpload};
 use quorate_core::backups::storage::NewVaultSecrets;
-use quorate_domain::backups::snapshots::{NewVault, Snapshot, SnapshotState, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{Encryption, NewVault, Snapshot, SnapshotState, Vault, VaultLocation};
 use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
 use quorate_store::{VAULT_SECRET_PURPOSE, VaultRow};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
@@ -29,7 +29,8 @@ fn s3_location(address: SocketAddr, prefix: &str) -> VaultLocation {
 }
 
 async fn create_vault(fixture: &Fixture, name: &str, location: VaultLocation, secret: &str) -> Result<Vault, Problem> {
-    let new_vault = NewVault { name: name.into(), location, budget: None, recipient: None };
+    let new_vault =
+        NewVault { name: name.into(), location, budget: None, recipient: None, encryption: Some(Encryption::None) };
     let secrets = NewVaultSecrets { secret_access_key: Some(secret.into()), ..Default::default() };
     fixture.create_vault(new_vault, secrets).await
 }

@@ -27,7 +27,7 @@ pub use survivors::{
     LogPosition, MembershipDifference, RecoveryOption, SurvivingData, Survivor, SurvivorState, SurvivorSummary,
     WalCommit, WalState, rank_survivors, recovery_options, restart_advice,
 };
-pub use vault::{BackupSettings, DefaultVault, NewVault, S3Credentials, StorageScan, Vault, VaultLocation};
+pub use vault::{BackupSettings, DefaultVault, Encryption, NewVault, S3Credentials, StorageScan, Vault, VaultLocation};
 
 use crate::backups::continuous::GUESSED_LEASE_TTL_SECONDS;
 use crate::etcd::version::Version;

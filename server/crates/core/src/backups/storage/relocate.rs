@@ -197,6 +197,7 @@ mod tests {
                 location: VaultLocation::Local { directory },
                 budget: None,
                 recipient: None,
+                encryption: None,
             };
             let permit = console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
             let id = console.backups.default_vault().await.expect("storage").vault.id;

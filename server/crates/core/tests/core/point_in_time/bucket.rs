@@ -18,7 +18,8 @@ const SNAPSHOTS: &str = ".db.age";
 /// Records a base snapshot at revision 2, and one segment with revision 3.
 async fn bucket_fixture(server: &Server) -> Fixture {
     let (mut vault, mut secrets) = s3_vault(server);
-    vault.recipient = Some(quorate_backup_storage::recipient_of_identity(&IDENTITY.into()).unwrap());
+    vault.recipient = Some(quorate_backup_storage::recipients_of(&IDENTITY.into()).unwrap().remove(0));
+    vault.encryption = None;
     secrets.identity = Some(IDENTITY.into());
 
     let fixture = Fixture::with_data(1, 0).await;

@@ -6,8 +6,8 @@ use quorate_core::backups::snapshots::NewUpload;
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_core::{Actor, act};
 use quorate_domain::backups::snapshots::{
-    BackupHealth, Drill, Manifest, NewDrill, NewSchedule, NewVault, Retention, Schedule, Snapshot, SnapshotOrigin,
-    SnapshotState, Vault, VaultLocation,
+    BackupHealth, Drill, Encryption, Manifest, NewDrill, NewSchedule, NewVault, Retention, Schedule, Snapshot,
+    SnapshotOrigin, SnapshotState, Vault, VaultLocation,
 };
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
@@ -41,7 +41,7 @@ pub fn truncate(path: &Path, length: u64) {
 
 pub fn local_vault(name: &str, directory: &Path) -> NewVault {
     let location = VaultLocation::Local { directory: directory.display().to_string() };
-    NewVault { name: name.into(), location, budget: None, recipient: None }
+    NewVault { name: name.into(), location, budget: None, recipient: None, encryption: Some(Encryption::None) }
 }
 
 pub fn hourly(vault: VaultId, keep_last: u32) -> NewSchedule {
@@ -186,7 +186,7 @@ impl Fixture {
     /// Sets the size limit of the first backup storage.
     pub async fn set_vault_size_limit(&self, budget: u64) {
         let Vault { id, name, location, .. } = self.vault().await;
-        let new_vault = NewVault { name, location, budget: Some(JsonU64(budget)), recipient: None };
+        let new_vault = NewVault { name, location, budget: Some(JsonU64(budget)), recipient: None, encryption: None };
         self.edit_vault(&id, new_vault, Default::default()).await.unwrap();
     }
 

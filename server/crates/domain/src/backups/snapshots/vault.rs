@@ -69,6 +69,15 @@ impl VaultLocation {
         matches!(self, Self::S3 { credentials: S3Credentials::AwsChain, .. })
     }
 
+    /// Whether both are buckets at the same endpoint, so that the credentials of one may be sent to the other.
+    pub fn has_same_endpoint(&self, other: &Self) -> bool {
+        let normalized = |endpoint: &str| endpoint.trim().trim_end_matches('/').to_ascii_lowercase();
+        match (self, other) {
+            (Self::S3 { endpoint, .. }, Self::S3 { endpoint: other, .. }) => normalized(endpoint) == normalized(other),
+            _ => false,
+        }
+    }
+
     /// Returns the conflicting field if two locations are the same or nested, so that each would treat the other's
     /// files as its own. Directories are compared as text; the caller must resolve symbolic links.
     pub fn overlaps(&self, other: &Self) -> Option<&'static str> {
@@ -129,7 +138,7 @@ pub struct Vault {
     pub last_scan: Option<StorageScan>,
     /// The age recipient that new snapshots are encrypted for; null for no encryption.
     pub recipient: Option<String>,
-    /// Whether the age identity is stored (encrypted). Without it, the console can take and download encrypted
+    /// Whether an age identity is stored (encrypted). Without one, the console can take and download encrypted
     /// snapshots, but cannot open or restore them or run restore drills.
     pub has_identity: bool,
     /// Whether the console generated the age identity, and no admin has confirmed a copy of it yet.
@@ -192,6 +201,17 @@ pub struct DefaultVault {
     pub move_schedules: bool,
 }
 
+/// The alternatives to an age recipient of your own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Encryption {
+    /// Encrypt new files with a key that the console generates.
+    Generate,
+    /// Do not encrypt new files.
+    None,
+}
+
 /// Settings for creating or updating backup storage. Secrets are sent separately and encrypted immediately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -208,9 +228,35 @@ pub struct NewVault {
     /// An age recipient, `age1…`.
     #[serde(default)]
     pub recipient: Option<String>,
+    /// Required instead of `recipient`, unless the storage exists and is already unencrypted.
+    #[serde(default)]
+    pub encryption: Option<Encryption>,
+}
+
+impl From<&Vault> for NewVault {
+    fn from(vault: &Vault) -> Self {
+        let Vault { name, location, budget, recipient, .. } = vault.clone();
+        Self { name, location, budget, recipient, encryption: None }
+    }
 }
 
 impl NewVault {
+    /// The recipient to store, apart from a generated one. `old` is the storage that is being edited. Files become
+    /// unencrypted only if the caller asks for that by name.
+    pub fn chosen_recipient(&self, old: Option<&Vault>) -> Result<Option<String>, FieldError> {
+        let error = |message: &str| Err(FieldError { field: "encryption".into(), message: message.into() });
+        let is_unchanged = old.is_some_and(|old| old.recipient == self.recipient);
+        match (&self.recipient, self.encryption) {
+            (None, None) if !is_unchanged => error(
+                "Choose how to encrypt the backups: set recipient to an age public key, or set encryption to \"generate\" \
+                 or \"none\"",
+            ),
+            (recipient, None) => Ok(recipient.clone()),
+            (Some(_), Some(_)) if !is_unchanged => error("Set either recipient or encryption, but not both"),
+            (_, Some(_)) => Ok(None),
+        }
+    }
+
     /// Validates the fields. Access to the location is tested when it is saved.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
@@ -295,12 +341,37 @@ mod tests {
     }
 
     #[test]
+    fn storage_becomes_unencrypted_only_by_an_explicit_choice() {
+        let stored = |recipient: Option<&str>| -> Vault {
+            let place = serde_json::json!({"kind": "local", "directory": "/srv"});
+            let vault = serde_json::json!({"id": VaultId::from_random([1; 10]), "name": "disk", "place": place, "used": "0",
+                "snapshots": 0, "recipient": recipient, "has_identity": false, "at": 0, "problem": ""});
+            serde_json::from_value(vault).expect("storage")
+        };
+        let (plain, encrypted) = (stored(None), stored(Some("age1old")));
+        let choose = |old, recipient: Option<&str>, encryption| {
+            NewVault { recipient: recipient.map(Into::into), encryption, ..NewVault::from(&plain) }
+                .chosen_recipient(old)
+                .ok()
+        };
+
+        for old in [None, Some(&plain), Some(&encrypted)] {
+            assert_eq!(choose(old, None, None), (old == Some(&plain)).then_some(None));
+            assert_eq!(choose(old, None, Some(Encryption::None)), Some(None));
+            assert_eq!(choose(old, Some("age1new"), None), Some(Some("age1new".into())));
+            assert_eq!(choose(old, Some("age1new"), Some(Encryption::None)), None);
+        }
+        assert_eq!(choose(Some(&encrypted), Some("age1old"), Some(Encryption::None)), Some(None));
+    }
+
+    #[test]
     fn storage_validation_reports_the_invalid_field() {
         let local = |directory: &str| NewVault {
             name: "disk".into(),
             location: VaultLocation::Local { directory: directory.into() },
             budget: None,
             recipient: None,
+            encryption: None,
         };
         assert_eq!(local("/srv/vault").validate(), []);
         for bad in ["", "vault", "/srv/../etc"] {
