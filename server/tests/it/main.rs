@@ -22,6 +22,7 @@ mod manual;
 mod many_hosts;
 mod members;
 mod notifications;
+mod object_defaults;
 mod openapi;
 mod operation_reference;
 mod point_in_time;

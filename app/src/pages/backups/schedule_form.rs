@@ -15,7 +15,7 @@ use crate::error::AppError;
 use crate::rpc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault, VaultLocation, default_drill_cron};
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, Problem, ScheduleId};
 use std::time::Duration;
@@ -119,7 +119,7 @@ impl ScheduleForm {
             vault: text(spec.as_ref().map_or(default_vault, |spec| spec.vault.to_string())),
             cron: text(spec.as_ref().map_or("0 */6 * * *".to_owned(), |spec| spec.cron.clone())),
             time_zone: text(spec.as_ref().map_or_else(browser_time_zone, |spec| spec.time_zone.clone())),
-            drill_cron: text(spec.as_ref().map_or("0 4 * * 0".to_owned(), |spec| spec.drill_cron.clone())),
+            drill_cron: text(spec.as_ref().map_or_else(default_drill_cron, |spec| spec.drill_cron.clone())),
             drill_host: DrillHostSelect::new(spec.as_ref().and_then(|spec| spec.drill_host.as_ref())),
             enabled: RwSignal::new(spec.as_ref().is_none_or(|spec| spec.enabled)),
             numbers: spec.map_or_else(

@@ -22,14 +22,19 @@ pub struct NewSchedule {
     /// Retention policy.
     pub retention: Retention,
     /// Cron expression for restore drills, which restore the latest snapshot into a temporary etcd; empty disables
-    /// them.
-    #[serde(default)]
+    /// them. Default: `0 4 * * 0`, every Sunday.
+    #[serde(default = "default_drill_cron")]
     pub drill_cron: String,
     /// The registered host for restore drills; null for the console's machine.
     #[serde(default)]
     pub drill_host: Option<HostId>,
     /// Whether the schedule is enabled.
     pub enabled: bool,
+}
+
+/// The restore drills of a new schedule.
+pub fn default_drill_cron() -> String {
+    "0 4 * * 0".to_owned()
 }
 
 /// A snapshot schedule.
