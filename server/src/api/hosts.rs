@@ -47,14 +47,17 @@ pub struct EditHost {
     pub name: String,
     /// `user@address:port`.
     pub target: String,
-    /// Registered host to use as the jump host. Default: connect directly.
+    /// Registered host to use as the jump host, or null to connect directly.
     #[serde(default)]
     pub jump: Option<HostId>,
-    /// SSH key to log in with. Default: the console's key.
+    /// SSH key to log in with, or null for the console's key.
     #[serde(default)]
     pub key: Option<SshKeyId>,
     /// Privilege escalation method.
     pub elevation: Elevation,
+    /// A new sudo password. Required if a host that uses a password gets the address of another machine.
+    #[schema(value_type = Option<String>, format = Password)]
+    pub sudo_password: Option<SecretString>,
 }
 
 /// The sudo password of a host.
@@ -62,7 +65,8 @@ pub struct EditHost {
 #[serde(deny_unknown_fields)]
 pub struct SudoPassword {
     /// The password, or null to delete the stored password.
-    #[schema(value_type = Option<String>, format = Password)]
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(value_type = Option<String>, format = Password, required)]
     pub password: Option<SecretString>,
 }
 
@@ -144,8 +148,8 @@ pub async fn edit_host(
     Body(request): Body<EditHost>,
 ) -> Result<Json<HostSummary>, ApiProblem> {
     let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
-    let EditHost { name, target, jump, key, elevation } = request;
-    let edit = quorate_core::HostEdit { name, target, jump, key, elevation, sudo_password: None };
+    let EditHost { name, target, jump, key, elevation, sudo_password } = request;
+    let edit = quorate_core::HostEdit { name, target, jump, key, elevation, sudo_password };
     state.console.hosts.edit_host(&permit, &id, edit).await?;
     let permit = caller.permit::<act::ViewHosts>(&state.console).await?;
     Ok(Json(state.console.hosts.host(&permit, &id).await?))

@@ -147,6 +147,12 @@ impl Hosts {
         // A host certificate is valid for an address, so trust through a CA must be established again.
         let is_pinned = matches!(row.trust, Trust::Trusted { ca: None, .. } | Trust::Changed { .. });
         let keeps_keys = row.cluster.is_some() && is_pinned;
+        // The stored password belongs to the previous machine, and must not be sent to another.
+        let drops_password = address_changed && !keeps_keys && row.has_password && edit.sudo_password.is_none();
+        if drops_password && edit.elevation == Elevation::SudoPassword {
+            let reason = "Enter the sudo password again, because the address changed";
+            return Err(Problem::field("sudo_password", reason).into());
+        }
         if address_changed {
             self.ensure_no_running_drill(id, &row.name).await?;
         }
@@ -189,7 +195,7 @@ impl Hosts {
         if let Some(before) = all_hosts.iter().find(|host| host.id == *id) {
             history::record_host_changes(&mut tx, before, &permit.actor().label(), now).await?;
         }
-        if edit.sudo_password.is_some() {
+        if edit.sudo_password.is_some() || drops_password {
             self.store_sudo_password(permit, &mut tx, id, &changed.name, edit.sudo_password.as_ref()).await?;
         }
         tx.commit().await?;
