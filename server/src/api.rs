@@ -19,6 +19,8 @@ mod credentials;
 mod defrag_schedule;
 mod discovery;
 mod drills;
+mod edits;
+mod edits_document;
 mod etcd_users;
 mod findings;
 mod fleet;
@@ -46,6 +48,7 @@ mod tokens;
 mod users;
 mod vaults;
 
+use crate::edits::Object;
 use crate::state::AppState;
 use axum::{Router, middleware, routing};
 use quorate_domain::operations::OperationKind;
@@ -90,7 +93,7 @@ impl Modify for SharedComponents {
 }
 
 fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
-    let (router, mut document) = OpenApiRouter::<AppState>::with_openapi(ApiDoc::openapi())
+    let (mut router, mut document) = OpenApiRouter::<AppState>::with_openapi(ApiDoc::openapi())
         .routes(routes!(plans::make_plan))
         .routes(routes!(operations::list_operations, operations::start_operation))
         .routes(routes!(operations::get_operation))
@@ -276,6 +279,11 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
             operation.iter_mut().for_each(add_response_defaults);
         }
     }
+    for route in Object::ROUTES {
+        if document.paths.paths.get(*route).is_some_and(|item| item.get.is_none()) {
+            router = router.route(route, routing::get(edits::get_fields));
+        }
+    }
     (router, document)
 }
 
@@ -305,6 +313,7 @@ fn add_response_defaults(operation: &mut Operation) {
 
 pub fn document() -> serde_json::Value {
     let mut document = serde_json::json!(router_and_document().1);
+    edits_document::describe(&mut document);
     for_generators::refine(&mut document);
     document
 }
@@ -313,8 +322,12 @@ pub fn document() -> serde_json::Value {
 pub fn router(state: &AppState) -> Router<AppState> {
     static DOCUMENT: LazyLock<String> = LazyLock::new(|| document().to_string());
 
-    router_and_document().0.route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token)).route(
-        OPENAPI_PATH,
-        routing::get(async || ([(http::header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str())),
-    )
+    router_and_document()
+        .0
+        .route_layer(middleware::from_fn_with_state(state.clone(), edits::guard))
+        .route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token))
+        .route(
+            OPENAPI_PATH,
+            routing::get(async || ([(http::header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str())),
+        )
 }

@@ -18,6 +18,7 @@ macro_rules! print_notice {
 pub mod api;
 pub mod assets;
 pub mod cli;
+mod edits;
 pub mod events;
 pub mod health;
 pub mod http;

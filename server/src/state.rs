@@ -1,6 +1,7 @@
 //! The state that all handlers share. It is cheap to clone, and its fields are fixed after startup.
 
 use crate::api::idempotency::IdempotencyCache;
+use crate::edits::Edits;
 use crate::http::peer::PeerPolicy;
 use quorate_core::Console;
 use std::sync::Arc;
@@ -15,12 +16,20 @@ pub struct AppState {
     pub stop: CancellationToken,
     /// The idempotency keys of start requests.
     pub idempotency: IdempotencyCache,
+    pub(crate) edits: Edits,
     set_up: Arc<AtomicBool>,
 }
 
 impl AppState {
     pub fn new(console: Console, peer_policy: PeerPolicy, stop: CancellationToken) -> Self {
-        Self { console, peer_policy, stop, idempotency: IdempotencyCache::default(), set_up: Arc::default() }
+        Self {
+            console,
+            peer_policy,
+            stop,
+            idempotency: IdempotencyCache::default(),
+            edits: Edits::default(),
+            set_up: Arc::default(),
+        }
     }
 
     /// Whether a user exists. A true result is cached, because the last user cannot be deleted.

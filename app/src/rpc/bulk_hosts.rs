@@ -3,6 +3,7 @@
 use super::wire::calls;
 use quorate_domain::HostId;
 use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::history::HostEvent;
 use serde::{Deserialize, Serialize};
@@ -40,7 +41,7 @@ calls! {
     admin fn label_hosts(wanted: HostSelection, set: Vec<String>, drop: Vec<String>) -> u32;
 
     /// Replaces a host's labels.
-    admin fn set_host_labels(id: HostId, labels: Vec<String>) -> ();
+    admin fn set_host_labels(id: HostId, labels: Vec<String>, version: EditVersion) -> ();
 
     /// Returns a page of a host's events that are older than the cursor `before`.
     viewer fn host_events(id: HostId, before: Option<String>) -> Vec<HostEvent>;

@@ -8,6 +8,7 @@ use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::FindingStatus;
 use quorate_domain::operations::moves::MoveStatus;
@@ -65,10 +66,15 @@ calls! {
     ) -> SecretId;
 
     /// Verifies and saves the connection mode and the credentials.
-    admin fn set_connection(id: ClusterId, reach: ConnectionMode, credentials: NewCredentials) -> ();
+    admin fn set_connection(
+        id: ClusterId,
+        reach: ConnectionMode,
+        credentials: NewCredentials,
+        version: EditVersion,
+    ) -> ();
 
     /// Verifies and saves which host a member runs on.
-    admin fn set_member_host(id: ClusterId, member: String, host: Option<HostId>) -> ();
+    admin fn set_member_host(id: ClusterId, member: String, host: Option<HostId>, version: EditVersion) -> ();
 
     /// Reads the members' configuration from their hosts.
     operator fn configurations(id: ClusterId) -> Vec<MemberConfig>;

@@ -3,6 +3,7 @@
 use super::wire::calls;
 use quorate_domain::VaultId;
 use quorate_domain::backups::{console_backup, snapshots};
+use quorate_domain::edits::EditVersion;
 use serde::{Deserialize, Serialize};
 
 /// All data for the console backups page.
@@ -31,5 +32,8 @@ calls! {
     admin fn confirm_console_restore() -> console_backup::ConsoleRestore;
 
     /// Sets the schedule of automatic console backups.
-    admin fn set_console_schedule(given: console_backup::NewConsoleSchedule) -> console_backup::ConsoleSchedule;
+    admin fn set_console_schedule(
+        given: console_backup::NewConsoleSchedule,
+        version: EditVersion,
+    ) -> console_backup::ConsoleSchedule;
 }

@@ -2,6 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::backups::{continuous, snapshots};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, Timestamp, keys};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,7 @@ calls! {
     admin fn set_continuous_backup(
         cluster: ClusterId,
         settings: continuous::ContinuousBackupSettings,
+        version: EditVersion,
     ) -> continuous::ContinuousBackup;
 
     admin fn build_point_in_time(cluster: ClusterId, point: continuous::PointInTimeRequest) -> snapshots::Snapshot;

@@ -2,10 +2,11 @@
 
 use super::wire::calls;
 use quorate_domain::ClusterId;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
-    Alert, FindingCode, FindingStatus, FleetFindings, NewSilence, Silence, Thresholds,
+    Alert, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Silence, Thresholds,
 };
 use serde::{Deserialize, Serialize};
 
@@ -45,10 +46,10 @@ calls! {
     admin fn accept_loss(id: ClusterId, code: FindingCode, subject: String) -> Vec<FindingStatus>;
 
     /// Returns the thresholds at which a cluster's findings are raised, and its metrics URL.
-    viewer fn cluster_thresholds(id: ClusterId) -> (Thresholds, String);
+    viewer fn cluster_thresholds(id: ClusterId) -> FindingSettings;
 
     /// Replaces a cluster's thresholds and metrics URL.
-    operator fn set_thresholds(id: ClusterId, values: Thresholds, metrics_url: String) -> ();
+    operator fn set_thresholds(id: ClusterId, values: Thresholds, metrics_url: String, version: EditVersion) -> ();
 
     /// Inspects the members' hosts now, and returns the resulting findings.
     operator fn diagnose_cluster(id: ClusterId) -> Vec<FindingStatus>;

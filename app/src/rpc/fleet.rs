@@ -7,6 +7,7 @@ use super::wire::calls;
 use quorate_domain::backups::snapshots::BackupHealth;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::fleet::SavedFilter;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::monitoring::history::{MetricMark, MetricRange, MetricWindow};
 use quorate_domain::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -49,10 +50,10 @@ calls! {
     viewer fn cluster_charts(id: ClusterId, range: MetricRange, zoom: Option<(Timestamp, Timestamp)>) -> Charts;
 
     /// Replaces a cluster's labels.
-    operator fn set_labels(id: ClusterId, labels: Vec<String>) -> ();
+    operator fn set_labels(id: ClusterId, labels: Vec<String>, version: EditVersion) -> ();
 
     /// Records the other tool that manages a cluster. An empty name clears it.
-    operator fn set_managed_by(id: ClusterId, tool: String) -> ();
+    operator fn set_managed_by(id: ClusterId, tool: String, version: EditVersion) -> ();
 
     /// Schedules a maintenance window that starts in `in_minutes` and lasts `for_minutes`.
     operator fn set_maintenance(id: ClusterId, in_minutes: u32, for_minutes: u32, reason: String, replace: bool) -> ();

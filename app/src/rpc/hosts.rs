@@ -2,6 +2,7 @@
 
 use super::wire::calls;
 use crate::session::SecretInput;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa};
 use quorate_domain::hosts::history::HostEvent;
 use quorate_domain::hosts::ssh_key::SshKey;
@@ -71,7 +72,12 @@ calls! {
     admin fn trust_host(id: HostId, fingerprints: Vec<String>) -> ();
 
     /// Changes a host's name and connection settings.
-    admin fn edit_host(id: HostId, settings: HostSettings, sudo_password: Option<SecretInput>) -> ();
+    admin fn edit_host(
+        id: HostId,
+        settings: HostSettings,
+        sudo_password: Option<SecretInput>,
+        version: EditVersion,
+    ) -> ();
 
     /// Gathers a host's facts again.
     operator fn check_host(id: HostId) -> ();

@@ -1,6 +1,7 @@
 //! Keys, values, edits, leases and key access rules. Values are sent only in bodies, never in a URL.
 
 use super::wire::calls;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, UserId, keys};
 
 calls! {
@@ -68,13 +69,13 @@ calls! {
     /// Returns the masking rules and the undo retention.
     viewer fn key_settings(cluster: ClusterId) -> keys::KeySettings;
 
-    admin fn set_key_settings(cluster: ClusterId, settings: keys::KeySettings) -> ();
+    admin fn set_key_settings(cluster: ClusterId, settings: keys::KeySettings, version: EditVersion) -> ();
 
     /// Returns the rules for which keys a user may read and write.
     admin fn key_rules(user: UserId) -> Vec<keys::KeyRule>;
 
     /// Replaces a user's key access rules.
-    admin fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>) -> ();
+    admin fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>, version: EditVersion) -> ();
 
     /// Returns one page of the differences between two clusters, revisions or prefixes.
     operator fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> keys::ComparePage;

@@ -3,6 +3,7 @@
 use super::wire::calls;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::consistency::ConsistencyReport;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 
@@ -17,7 +18,7 @@ calls! {
     viewer fn get_defrag_schedule(id: ClusterId) -> Option<DefragSchedule>;
 
     /// Creates or replaces the defragmentation schedule.
-    operator fn set_defrag_schedule(id: ClusterId, settings: DefragSettings) -> DefragSchedule;
+    operator fn set_defrag_schedule(id: ClusterId, settings: DefragSettings, version: EditVersion) -> DefragSchedule;
 
     /// Deletes the defragmentation schedule.
     operator fn delete_defrag_schedule(id: ClusterId) -> ();

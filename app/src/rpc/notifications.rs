@@ -1,6 +1,7 @@
 //! Notification channels. URLs and credentials are never returned.
 
 use super::wire::calls;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::ChannelId;
 use quorate_domain::notifications::{Channel, ChannelRequest};
 
@@ -9,7 +10,7 @@ calls! {
     admin fn channels() -> Vec<Channel>;
 
     /// Creates a channel, or updates the channel `id`.
-    admin fn save_channel(id: Option<ChannelId>, channel: ChannelRequest) -> ();
+    admin fn save_channel(id: Option<ChannelId>, channel: ChannelRequest, version: EditVersion) -> ();
 
     /// Deletes a channel and its pending notifications.
     admin fn delete_channel(id: ChannelId) -> ();

@@ -3,6 +3,7 @@
 use super::wire::calls;
 use crate::session::SecretInput;
 use quorate_domain::ClusterId;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate};
 
@@ -23,6 +24,7 @@ calls! {
         key: SecretInput,
         passphrase: SecretInput,
         rotation: bool,
+        version: EditVersion,
     ) -> ClusterPki;
 
     /// Stores a member certificate that was issued elsewhere.
@@ -32,6 +34,7 @@ calls! {
         certificate: String,
         key: SecretInput,
         passphrase: SecretInput,
+        version: EditVersion,
     ) -> ClusterPki;
 
     /// Deletes an externally issued member certificate from the console.
@@ -47,13 +50,19 @@ calls! {
     admin fn etcd_users(id: ClusterId) -> EtcdAuth;
 
     /// Creates or changes an etcd user.
-    admin fn put_etcd_user(id: ClusterId, name: String, password: Option<SecretInput>, roles: Vec<String>) -> ();
+    admin fn put_etcd_user(
+        id: ClusterId,
+        name: String,
+        password: Option<SecretInput>,
+        roles: Vec<String>,
+        version: EditVersion,
+    ) -> ();
 
     /// Deletes an etcd user.
     admin fn delete_etcd_user(id: ClusterId, name: String) -> ();
 
     /// Creates or changes an etcd role.
-    admin fn put_etcd_role(id: ClusterId, name: String, permissions: Vec<EtcdPermission>) -> ();
+    admin fn put_etcd_role(id: ClusterId, name: String, permissions: Vec<EtcdPermission>, version: EditVersion) -> ();
 
     /// Deletes an etcd role.
     admin fn delete_etcd_role(id: ClusterId, name: String) -> ();

@@ -2,6 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::backups::snapshots;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, ScheduleId, SnapshotId, VaultId};
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,7 @@ calls! {
     admin fn accept_cluster_changes(cluster: ClusterId) -> ();
 
     /// Sets a cluster's default storage.
-    admin fn set_backup_settings(cluster: ClusterId, settings: snapshots::BackupSettings) -> ();
+    admin fn set_backup_settings(cluster: ClusterId, settings: snapshots::BackupSettings, version: EditVersion) -> ();
 
     /// Puts a cluster's discovered snapshots under retention.
     admin fn take_over_snapshots(cluster: ClusterId) -> ();
@@ -71,7 +72,12 @@ calls! {
     admin fn delete_snapshot(id: SnapshotId, forget: bool) -> ();
 
     /// Creates a schedule, or updates the schedule `id`.
-    admin fn save_schedule(cluster: ClusterId, id: Option<ScheduleId>, given: snapshots::NewSchedule) -> snapshots::Schedule;
+    admin fn save_schedule(
+        cluster: ClusterId,
+        id: Option<ScheduleId>,
+        given: snapshots::NewSchedule,
+        version: EditVersion,
+    ) -> snapshots::Schedule;
 
     /// Returns the next run times of a cron expression.
     viewer fn schedule_runs(cron: String, time_zone: String) -> Vec<snapshots::NextRun>;

@@ -2,6 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::auth::users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, Role, RoleAssignment, SessionId, UserId};
 use serde::{Deserialize, Serialize};
 
@@ -20,10 +21,10 @@ calls! {
 
     admin fn users() -> UsersPage;
 
-    admin fn set_login_policy(policy: LoginPolicy) -> ();
+    admin fn set_login_policy(policy: LoginPolicy, version: EditVersion) -> ();
 
     /// Sets a user's per-cluster roles and ends that user's sessions.
-    admin fn set_cluster_roles(user: UserId, roles: Vec<RoleAssignment>) -> ();
+    admin fn set_cluster_roles(user: UserId, roles: Vec<RoleAssignment>, version: EditVersion) -> ();
 
     /// Deletes a user, or withdraws an invitation.
     admin fn delete_user(user: UserId) -> ();
@@ -42,7 +43,7 @@ calls! {
     admin fn add_service_user(name: String, role: Role) -> ();
 
     /// Changes a user's role and ends that user's sessions.
-    admin fn set_role(user: UserId, role: Role) -> ();
+    admin fn set_role(user: UserId, role: Role, version: EditVersion) -> ();
 
     /// Disables or enables a user.
     admin fn set_disabled(user: UserId, disabled: bool) -> ();

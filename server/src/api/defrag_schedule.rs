@@ -26,8 +26,8 @@ pub async fn get_defrag_schedule(
 
 /// Set the defragmentation schedule
 ///
-/// Each run defragments only the members that reach both `min_bytes` and `min_percent`. Omitted fields get their
-/// defaults.
+/// Each run defragments only the members that reach both `min_bytes` and `min_percent`. Omitted fields keep their
+/// values, or get their defaults in a new schedule.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/defrag-schedule", tag = "clusters", params(("id" = ClusterId, Path)),
     request_body = DefragSettings, responses((status = 200, body = DefragSchedule)))]
 pub async fn set_defrag_schedule(

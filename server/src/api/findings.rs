@@ -100,9 +100,9 @@ pub async fn get_finding_settings(
     Ok(Json(state.console.monitoring.settings(&permit).await?))
 }
 
-/// Replace a cluster's thresholds and dismissed findings
+/// Change a cluster's thresholds and dismissed findings
 ///
-/// An omitted field returns to its default.
+/// An omitted field keeps its value, and null restores its default.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/finding-settings", tag = "monitoring", params(("id" = ClusterId, Path)),
     request_body = FindingSettings, responses((status = 200, body = FindingSettings)))]
 pub async fn set_finding_settings(

@@ -115,7 +115,7 @@ pub async fn get_key_settings(
     Ok(Json(state.console.keys.key_settings(&permit).await?))
 }
 
-/// Replace key settings
+/// Change key settings
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/keys/settings", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = KeySettings, responses((status = 204)))]
 pub async fn set_key_settings(

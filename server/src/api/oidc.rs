@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 #[serde(deny_unknown_fields)]
 #[schema(as = GivenOidc)]
 pub struct OidcSettingsRequest {
-    /// The complete settings.
+    /// The settings.
     pub settings: OidcSettings,
     /// The client secret. Omit it to keep the stored secret (same issuer only). An empty string deletes it.
     #[schema(value_type = Option<String>, format = Password)]

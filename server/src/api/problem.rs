@@ -105,6 +105,14 @@ pub fn approval_outdated_response(plan: Box<PlanView>) -> Response {
     problem_response(problem, Some(plan))
 }
 
+/// Returns 412, for a request whose `If-Match` or `If-None-Match` does not hold.
+pub fn precondition_failed_response(title: &str) -> Response {
+    let status = StatusCode::PRECONDITION_FAILED;
+    let problem = Problem::new(ProblemKind::Conflict, title).with_detail("Nothing was changed.");
+    let body = ProblemBody { status: status.as_u16(), ..ProblemBody::new(problem, None) };
+    (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], Json(body)).into_response()
+}
+
 fn problem_response(problem: Problem, plan: Option<Box<PlanView>>) -> Response {
     let status = StatusCode::from_u16(problem.kind.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let (kind, retry_after_seconds) = (problem.kind, problem.detail.parse::<u64>().ok());

@@ -1,10 +1,12 @@
 //! The host list, bulk checks, labels and host events.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::bulk_hosts::{Calls, EVENT_PAGE_SIZE, HostsPage};
 use quorate_core::act;
 use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::history::HostEvent;
 use quorate_domain::{HostId, Problem};
@@ -49,7 +51,8 @@ impl Calls for RequestContext {
         Ok(self.console.hosts.label_hosts(&permit, &wanted, &set, &drop).await?)
     }
 
-    async fn set_host_labels(&self, id: HostId, labels: Vec<String>) -> Result<(), Problem> {
+    async fn set_host_labels(&self, id: HostId, labels: Vec<String>, version: EditVersion) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::HostLabels(id.clone()), &version).await?;
         let permit = self.authorize::<act::ManageHosts>().await?;
         self.console.hosts.set_host_labels(&permit, &id, &labels).await?;
         Ok(())

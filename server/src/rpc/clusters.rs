@@ -1,6 +1,7 @@
 //! Cluster status, events and connection settings.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::clusters::{Calls, ClusterPage, NewCredentials};
 use quorate_app::session::SecretInput;
@@ -11,6 +12,7 @@ use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::{ClusterId, HostId, OperationId, Problem, Scope, SecretId, SnapshotId};
 
@@ -79,7 +81,9 @@ impl Calls for RequestContext {
         id: ClusterId,
         reach: ConnectionMode,
         credentials: NewCredentials,
+        version: EditVersion,
     ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::Connection(id.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         let NewCredentials { ca, certificate, key, passphrase, user, password } = credentials;
         let [key, passphrase, password] = [key, passphrase, password].map(SecretInput::into_secret);
@@ -87,7 +91,14 @@ impl Calls for RequestContext {
         Ok(self.console.operations.set_connection(&permit, Some(reach), material).await?)
     }
 
-    async fn set_member_host(&self, id: ClusterId, member: String, host: Option<HostId>) -> Result<(), Problem> {
+    async fn set_member_host(
+        &self,
+        id: ClusterId,
+        member: String,
+        host: Option<HostId>,
+        version: EditVersion,
+    ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::MemberHost(id.clone(), member.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         self.console.operations.set_member_host(&permit, &member, host).await?;
         Ok(())

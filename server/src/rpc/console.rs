@@ -1,10 +1,12 @@
 //! Backups of the console's own database.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::console::{Calls, ConsoleBackupsPage};
 use quorate_core::act;
 use quorate_domain::backups::console_backup;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{Problem, VaultId};
 
 #[async_trait]
@@ -38,7 +40,9 @@ impl Calls for RequestContext {
     async fn set_console_schedule(
         &self,
         given: console_backup::NewConsoleSchedule,
+        version: EditVersion,
     ) -> Result<console_backup::ConsoleSchedule, Problem> {
+        let _lock = self.begin_edit(Object::ConsoleSchedule(), &version).await?;
         let permit = self.authorize::<act::ManageSnapshots>().await?;
         Ok(self.console.backups.set_console_schedule(&permit, given).await?)
     }

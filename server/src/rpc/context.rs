@@ -1,5 +1,6 @@
 //! The caller of a page or of a call. It is the only source of the caller's identity for both.
 
+use crate::edits::{EditLock, Edits, Object};
 use crate::http::peer::client_address;
 use crate::session::{SessionActor, SessionHandle};
 use crate::state::AppState;
@@ -8,11 +9,13 @@ use quorate_app::rpc::Backend;
 use quorate_core::permit::ActionMarker;
 use quorate_core::{Actor, Console, LoginOutcome, PendingLogin, Permit};
 use quorate_domain::auth::users::{LoginStep, SessionInfo};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{Problem, ProblemKind, Scope, SnapshotId, Timestamp};
 use std::sync::OnceLock;
 
 pub(crate) struct RequestContext {
     pub(super) console: Console,
+    pub(super) edits: Edits,
     /// The caller, or `None` before login.
     pub(super) actor: Option<Actor>,
     pub(super) session: SessionHandle,
@@ -37,6 +40,7 @@ impl RequestContext {
     pub(crate) fn new(state: &AppState, parts: &Parts) -> Option<Self> {
         Some(Self {
             console: state.console.clone(),
+            edits: state.edits.clone(),
             actor: parts.extensions.get::<SessionActor>().and_then(|actor| actor.0.clone()),
             session: SessionHandle::from_parts(parts, state.console.clone())?,
             source: client_address(&parts.extensions),
@@ -59,6 +63,13 @@ impl RequestContext {
 
     pub(super) async fn authorize_snapshot<A: ActionMarker>(&self, id: &SnapshotId) -> Result<Permit<A>, Problem> {
         Ok(self.console.auth.permit_snapshot(self.actor()?, id).await?)
+    }
+
+    /// Locks `object`, and fails if it has changed since the form loaded `version`.
+    pub(super) async fn begin_edit(&self, object: Object, version: &EditVersion) -> Result<EditLock, Problem> {
+        let (lock, fields) = self.edits.begin(&self.console, self.actor()?, &object).await?;
+        version.check(EditVersion::of(&fields), object.noun())?;
+        Ok(lock)
     }
 
     /// Stores the outcome of a password check as either a session or a pending login.

@@ -1,10 +1,12 @@
 //! Continuous backup, point-in-time snapshots and recorded changes.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::continuous_backup::{Calls, ContinuousBackupPage};
 use quorate_core::act;
 use quorate_domain::backups::{continuous, snapshots};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, Problem, Scope, Timestamp, keys};
 
 #[async_trait]
@@ -22,7 +24,9 @@ impl Calls for RequestContext {
         &self,
         cluster: ClusterId,
         settings: continuous::ContinuousBackupSettings,
+        version: EditVersion,
     ) -> Result<continuous::ContinuousBackup, Problem> {
+        let _lock = self.begin_edit(Object::ContinuousBackup(cluster.clone()), &version).await?;
         let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
         Ok(self.console.backups.set_continuous_backup(&permit, settings).await?)
     }

@@ -1,14 +1,16 @@
 //! Findings and their settings.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::findings::{ALERTS_PER_PAGE, AlertsPage, Calls};
 use quorate_core::act;
 use quorate_domain::clusters::expected::AcceptLoss;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
-    AlertState, FindingCode, FindingStatus, FleetFindings, NewSilence, Thresholds,
+    AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Thresholds,
 };
 use quorate_domain::{ClusterId, Problem, Scope};
 
@@ -51,7 +53,8 @@ impl Calls for RequestContext {
     }
 
     async fn dismiss_finding(&self, id: ClusterId, code: FindingCode, dismissed: bool) -> Result<(), Problem> {
-        let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+        let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id.clone())).await?;
+        let _lock = self.edits.lock(&Object::FindingSettings(id)).await;
         let changed = self.console.monitoring.change_settings(&permit, |settings| {
             settings.dismissed.retain(|existing| *existing != code);
             settings.dismissed.extend(dismissed.then_some(code));
@@ -71,13 +74,19 @@ impl Calls for RequestContext {
         self.cluster_findings(id).await
     }
 
-    async fn cluster_thresholds(&self, id: ClusterId) -> Result<(Thresholds, String), Problem> {
+    async fn cluster_thresholds(&self, id: ClusterId) -> Result<FindingSettings, Problem> {
         let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-        let settings = self.console.monitoring.settings(&permit).await?;
-        Ok((settings.thresholds, settings.metrics_url))
+        Ok(self.console.monitoring.settings(&permit).await?)
     }
 
-    async fn set_thresholds(&self, id: ClusterId, values: Thresholds, metrics_url: String) -> Result<(), Problem> {
+    async fn set_thresholds(
+        &self,
+        id: ClusterId,
+        values: Thresholds,
+        metrics_url: String,
+        version: EditVersion,
+    ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::FindingSettings(id.clone()), &version).await?;
         let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
         self.console
             .monitoring

@@ -1,10 +1,12 @@
 //! The cluster list, labels, maintenance windows, metric history and saved filters.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::fleet::{Calls, Charts, FleetPage, paging};
 use quorate_core::act;
 use quorate_domain::clusters::fleet::{NewMaintenance, SavedFilter};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::monitoring::history::{MetricRange, MetricWindow};
 use quorate_domain::{ClusterId, Problem, Scope, Timestamp};
 
@@ -48,13 +50,15 @@ impl Calls for RequestContext {
         Ok(Charts { json, marks, window })
     }
 
-    async fn set_labels(&self, id: ClusterId, labels: Vec<String>) -> Result<(), Problem> {
+    async fn set_labels(&self, id: ClusterId, labels: Vec<String>, version: EditVersion) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::ClusterLabels(id.clone()), &version).await?;
         let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
         self.console.clusters.set_labels(&permit, &labels).await?;
         Ok(())
     }
 
-    async fn set_managed_by(&self, id: ClusterId, tool: String) -> Result<(), Problem> {
+    async fn set_managed_by(&self, id: ClusterId, tool: String, version: EditVersion) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::ManagedBy(id.clone()), &version).await?;
         let permit = self.authorize_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
         self.console.clusters.set_managed_by(&permit, &tool).await?;
         Ok(())

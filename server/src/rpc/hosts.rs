@@ -1,10 +1,12 @@
 //! Hosts and the console's SSH key.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::hosts::{Calls, ConnectionOptions, HostPage, HostSettings};
 use quorate_app::session::SecretInput;
 use quorate_core::act;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa};
 use quorate_domain::hosts::ssh_key::SshKey;
 use quorate_domain::hosts::{ConsoleKey, HostSummary, KeyInstallResult, NewHost};
@@ -85,7 +87,9 @@ impl Calls for RequestContext {
         id: HostId,
         settings: HostSettings,
         sudo_password: Option<SecretInput>,
+        version: EditVersion,
     ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::Host(id.clone()), &version).await?;
         let permit = self.authorize::<act::ManageHosts>().await?;
         let sudo_password = sudo_password.map(SecretInput::into_secret);
         let HostSettings { name, target, jump, key, elevation } = settings;

@@ -1,10 +1,12 @@
 //! Keys, values, edits, leases and key access rules. Values are sent only in bodies, never in a URL.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::keys::Calls;
 use quorate_core::act;
 use quorate_core::keys::MovePermit;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, Problem, Scope, UserId, keys};
 
 #[async_trait]
@@ -140,7 +142,13 @@ impl Calls for RequestContext {
         Ok(self.console.keys.key_settings(&permit).await?)
     }
 
-    async fn set_key_settings(&self, cluster: ClusterId, settings: keys::KeySettings) -> Result<(), Problem> {
+    async fn set_key_settings(
+        &self,
+        cluster: ClusterId,
+        settings: keys::KeySettings,
+        version: EditVersion,
+    ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::KeySettings(cluster.clone()), &version).await?;
         let permit = self.authorize_in::<act::ManageKeys>(Scope::Cluster(cluster)).await?;
         self.console.keys.set_key_settings(&permit, &settings).await?;
         Ok(())
@@ -151,7 +159,13 @@ impl Calls for RequestContext {
         Ok(self.console.keys.key_rules(&permit, &user).await?)
     }
 
-    async fn set_key_rules(&self, user: UserId, rules: Vec<keys::KeyRule>) -> Result<(), Problem> {
+    async fn set_key_rules(
+        &self,
+        user: UserId,
+        rules: Vec<keys::KeyRule>,
+        version: EditVersion,
+    ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::KeyRules(user.clone()), &version).await?;
         let permit = self.authorize::<act::ManageKeys>().await?;
         self.console.keys.set_key_rules(&permit, &user, &rules).await?;
         Ok(())

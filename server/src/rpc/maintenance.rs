@@ -1,10 +1,12 @@
 //! Data and actions of the Maintenance tab.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::maintenance::Calls;
 use quorate_core::act;
 use quorate_domain::clusters::consistency::ConsistencyReport;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 use quorate_domain::{ClusterId, Problem, Scope};
@@ -26,7 +28,13 @@ impl Calls for RequestContext {
         Ok(self.console.operations.defrag_schedule(&permit).await?)
     }
 
-    async fn set_defrag_schedule(&self, id: ClusterId, settings: DefragSettings) -> Result<DefragSchedule, Problem> {
+    async fn set_defrag_schedule(
+        &self,
+        id: ClusterId,
+        settings: DefragSettings,
+        version: EditVersion,
+    ) -> Result<DefragSchedule, Problem> {
+        let _lock = self.begin_edit(Object::DefragSchedule(id.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunGuarded>(Scope::Cluster(id)).await?;
         Ok(self.console.operations.set_defrag_schedule(&permit, settings).await?)
     }

@@ -1,12 +1,14 @@
 //! Single sign-on settings. The client secret is write-only.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::oidc::Calls;
 use quorate_app::session::SecretInput;
 use quorate_core::act;
 use quorate_domain::Problem;
 use quorate_domain::auth::oidc;
+use quorate_domain::edits::EditVersion;
 
 #[async_trait]
 impl Calls for RequestContext {
@@ -19,7 +21,9 @@ impl Calls for RequestContext {
         &self,
         settings: oidc::OidcSettings,
         client_secret: Option<SecretInput>,
+        version: EditVersion,
     ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::SingleSignOn(), &version).await?;
         let permit = self.authorize::<act::ManageUsers>().await?;
         Ok(self.console.auth.set_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
     }

@@ -1,11 +1,13 @@
 //! Certificates, etcd users and roles of a cluster.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::security::Calls;
 use quorate_app::session::SecretInput;
 use quorate_core::act;
 use quorate_core::keys::EtcdAuthChange;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::pki::{
     CertificateStatus, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate,
@@ -37,7 +39,9 @@ impl Calls for RequestContext {
         key: SecretInput,
         passphrase: SecretInput,
         rotation: bool,
+        version: EditVersion,
     ) -> Result<ClusterPki, Problem> {
+        let _lock = self.begin_edit(Object::Ca(id.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         let [key, passphrase] = [key, passphrase].map(|input| input.into_secret().expose_secret().to_owned());
         Ok(self.console.pki.import_ca(&permit, ImportCa { certificate, key, passphrase, rotation }).await?)
@@ -50,7 +54,9 @@ impl Calls for RequestContext {
         certificate: String,
         key: SecretInput,
         passphrase: SecretInput,
+        version: EditVersion,
     ) -> Result<ClusterPki, Problem> {
+        let _lock = self.begin_edit(Object::MemberCertificate(id.clone(), member.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         let [key, passphrase] = [key, passphrase].map(|input| input.into_secret().expose_secret().to_owned());
         Ok(self
@@ -90,7 +96,9 @@ impl Calls for RequestContext {
         name: String,
         password: Option<SecretInput>,
         roles: Vec<String>,
+        version: EditVersion,
     ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::EtcdUser(id.clone(), name.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         let change = EtcdAuthChange::PutUser { password: password.map(SecretInput::into_secret), roles: Some(roles) };
         Ok(self.console.keys.change_etcd_auth(&permit, name, change).await?)
@@ -106,7 +114,9 @@ impl Calls for RequestContext {
         id: ClusterId,
         name: String,
         permissions: Vec<EtcdPermission>,
+        version: EditVersion,
     ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::EtcdRole(id.clone(), name.clone()), &version).await?;
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         Ok(self.console.keys.change_etcd_auth(&permit, name, EtcdAuthChange::PutRole(permissions)).await?)
     }

@@ -1,10 +1,12 @@
 //! Snapshots and backup schedules. Files are transferred through `/transfers/snapshots`.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::snapshots::{BackupPage, Calls, PAGE_SIZE};
 use quorate_core::act;
 use quorate_domain::backups::snapshots;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, Problem, ScheduleId, Scope, SnapshotId, VaultId};
 
 #[async_trait]
@@ -18,7 +20,9 @@ impl Calls for RequestContext {
         &self,
         cluster: ClusterId,
         settings: snapshots::BackupSettings,
+        version: EditVersion,
     ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::BackupSettings(cluster.clone()), &version).await?;
         let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
         Ok(self.console.backups.set_backup_settings(&permit, &settings).await?)
     }
@@ -105,10 +109,14 @@ impl Calls for RequestContext {
         cluster: ClusterId,
         id: Option<ScheduleId>,
         given: snapshots::NewSchedule,
+        version: EditVersion,
     ) -> Result<snapshots::Schedule, Problem> {
-        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
+        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster.clone())).await?;
         match id {
-            Some(id) => Ok(self.console.backups.edit_schedule(&permit, &id, given).await?),
+            Some(id) => {
+                let _lock = self.begin_edit(Object::Schedule(cluster, id.clone()), &version).await?;
+                Ok(self.console.backups.edit_schedule(&permit, &id, given).await?)
+            }
             None => Ok(self.console.backups.create_schedule(&permit, given).await?),
         }
     }

@@ -1,10 +1,12 @@
 //! User administration.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::users::{Calls, UsersPage};
 use quorate_core::act;
 use quorate_domain::auth::users::{LoginPolicy, OneTimeCode, SessionSummary};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, Problem, Role, RoleAssignment, Scope, SessionId, UserId};
 
 #[async_trait]
@@ -22,12 +24,19 @@ impl Calls for RequestContext {
         Ok(UsersPage { users, policy, sessions })
     }
 
-    async fn set_login_policy(&self, policy: LoginPolicy) -> Result<(), Problem> {
+    async fn set_login_policy(&self, policy: LoginPolicy, version: EditVersion) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::LoginPolicy(), &version).await?;
         let permit = self.authorize::<act::ManageUsers>().await?;
         Ok(self.console.auth.set_login_policy(&permit, policy).await?)
     }
 
-    async fn set_cluster_roles(&self, user: UserId, roles: Vec<RoleAssignment>) -> Result<(), Problem> {
+    async fn set_cluster_roles(
+        &self,
+        user: UserId,
+        roles: Vec<RoleAssignment>,
+        version: EditVersion,
+    ) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::ClusterRoles(user.clone()), &version).await?;
         let permit = self.authorize::<act::ManageUsers>().await?;
         Ok(self.console.auth.set_cluster_roles(&permit, &user, &roles).await?)
     }
@@ -67,7 +76,8 @@ impl Calls for RequestContext {
         Ok(())
     }
 
-    async fn set_role(&self, user: UserId, role: Role) -> Result<(), Problem> {
+    async fn set_role(&self, user: UserId, role: Role, version: EditVersion) -> Result<(), Problem> {
+        let _lock = self.begin_edit(Object::User(user.clone()), &version).await?;
         let permit = self.authorize::<act::ManageUsers>().await?;
         self.console.auth.set_role(&permit, &user, role).await?;
         Ok(())
@@ -75,6 +85,7 @@ impl Calls for RequestContext {
 
     async fn set_disabled(&self, user: UserId, disabled: bool) -> Result<(), Problem> {
         let permit = self.authorize::<act::ManageUsers>().await?;
+        let _lock = self.edits.lock(&Object::User(user.clone())).await;
         self.console.auth.set_disabled(&permit, &user, disabled).await?;
         Ok(())
     }

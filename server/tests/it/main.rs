@@ -12,6 +12,7 @@ mod command_line;
 mod compatibility;
 mod console_loss;
 mod ctl;
+mod edits;
 mod fleet;
 mod history;
 mod hosts;

@@ -10,10 +10,10 @@ const ID_PREFIXES: &str = "Cluster:c Host:h SshKey:sk HostCa:ca HostTask:ht Oper
     KeyUndo:ku KeyFile:kf Vault:v Silence:si Snapshot:sn Schedule:sc Drill:dr Channel:nc";
 
 /// Builds well-formed arguments, because they are decoded before the role is checked. Most types have a schema in the API.
-struct Samples(Value);
+pub(crate) struct Samples(pub(crate) Value);
 
 impl Samples {
-    fn of_type(&self, name: &str) -> Value {
+    pub(crate) fn of_type(&self, name: &str) -> Value {
         let name = name.split('<').next().and_then(|path| path.rsplit([':', '/']).next()).unwrap_or(name).trim();
         let mut ids = ID_PREFIXES.split(' ').filter_map(|entry| entry.split_once(':'));
         if let Some((_, prefix)) = ids.find(|(kind, _)| name.strip_suffix("Id") == Some(kind)) {
@@ -24,7 +24,7 @@ impl Samples {
             "Option" => Value::Null,
             "Vec" => json!([]),
             "bool" => json!(true),
-            "u32" | "usize" => json!(1),
+            "u32" | "usize" | "EditVersion" => json!(1),
             "String" | "SecretInput" | "Key" => json!("1"),
             "OperationAction" => json!("retry"),
             "PlanRequest" => json!({"kind": "move_leader", "params": {"cluster": "c-none"}}),

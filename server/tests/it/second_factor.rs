@@ -3,6 +3,7 @@
 use crate::support::{App, Browser, PASSWORD, cookie_pair};
 use quorate_domain::Role;
 use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_testkit::json::ValueExt;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -302,12 +303,13 @@ async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
     let (operator, second, disabled_admin) =
         (app.user_id("operator").await, app.user_id("second").await, app.user_id("gone").await);
     assert_eq!(admin.call("set_disabled", json!({"user": disabled_admin, "disabled": true})).await, StatusCode::OK);
+    let policy_version = EditVersion::of(&admin.rpc_json("users", json!({})).await["policy"]);
     let calls = [
         ("invite_user", json!({"name": "nora", "role": "admin"})),
-        ("set_role", json!({"user": operator, "role": "admin"})),
+        ("set_role", json!({"user": operator, "role": "admin", "version": app.user("operator").await.version()})),
         ("reset_password", json!({"user": second})),
         ("set_disabled", json!({"user": disabled_admin, "disabled": false})),
-        ("set_login_policy", json!({"policy": {"second_factor": "everyone"}})),
+        ("set_login_policy", json!({"policy": {"second_factor": "everyone"}, "version": policy_version})),
     ];
     for (name, body) in &calls {
         let response = admin.rpc(name, body.clone()).await;

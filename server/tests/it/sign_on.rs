@@ -5,6 +5,7 @@ use crate::support::{App, Browser, PASSWORD, assert_contains_all, cookie_pair};
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::auth::oidc::{GroupRole, OidcSettings, PasswordLoginPolicy};
 use quorate_domain::auth::users::TwoFactorRequirement;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{Problem, Role};
 use quorate_store::DATABASE_FILE;
 use quorate_testkit::oidc_provider::{CLIENT_ID, CLIENT_SECRET, Provider, UserAgent};
@@ -365,14 +366,18 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
     let oidc = oidc_settings("https://login.example.net");
-    let body = json!({"settings": oidc, "client_secret": "sealed-at-once"});
+    let version =
+        async || EditVersion::of(&json!({"settings": admin.rpc_json("single_sign_on", json!({})).await["settings"]}));
+    let body = json!({"settings": oidc, "client_secret": "sealed-at-once", "version": version().await});
     app.expire_reauthentication();
     assert_eq!(admin.call("set_single_sign_on", body.clone()).await, StatusCode::FORBIDDEN);
     admin.reauthenticate().await;
     let admin_by_default = json!({"settings": {"default_role": "admin"}, "client_secret": null});
     let mut invalid = serde_json::to_value(&oidc).expect("json");
     invalid["default_role"] = admin_by_default["settings"]["default_role"].clone();
-    let rejected = admin.rpc("set_single_sign_on", json!({"settings": invalid, "client_secret": null})).await;
+    let rejected = admin
+        .rpc("set_single_sign_on", json!({"settings": invalid, "client_secret": null, "version": version().await}))
+        .await;
     assert_eq!(rejected.status(), StatusCode::UNPROCESSABLE_ENTITY, "admin cannot be the default role");
     assert_eq!(admin.call("set_single_sign_on", body).await, StatusCode::OK);
     let stored = admin.rpc("single_sign_on", json!({})).await.text().await.expect("text");
@@ -386,11 +391,13 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
 
     // The stored secret is not reused for another issuer.
     let other_issuer = oidc_settings("https://evil.example.net");
-    let rejected = admin.rpc("set_single_sign_on", json!({"settings": other_issuer, "client_secret": null})).await;
+    let rejected = admin
+        .rpc("set_single_sign_on", json!({"settings": other_issuer, "client_secret": null, "version": version().await}))
+        .await;
     let rejected: Value = rejected.json().await.expect("json");
     assert_eq!(rejected["fields"][0]["field"], "client_secret", "{rejected}");
     let disabled = OidcSettings { enabled: false, ..oidc };
-    let body = json!({"settings": disabled, "client_secret": ""});
+    let body = json!({"settings": disabled, "client_secret": "", "version": version().await});
     assert_eq!(admin.call("set_single_sign_on", body).await, StatusCode::OK);
     let stored = admin.rpc_json("single_sign_on", json!({})).await;
     assert_eq!((&stored["has_secret"], &stored["settings"]["enabled"]), (&json!(false), &json!(false)));

@@ -5,13 +5,14 @@ use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::Toasts;
 use crate::error::AppError;
 use leptos::prelude::*;
+use quorate_domain::edits::EditVersion;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
 /// An async callback that saves labels on the server.
 pub(crate) type SaveLabels =
-    Arc<dyn Fn(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), AppError>>>> + Send + Sync>;
+    Arc<dyn Fn(Vec<String>, EditVersion) -> Pin<Box<dyn Future<Output = Result<(), AppError>>>> + Send + Sync>;
 
 /// Renders the labels, or nothing if there are none.
 pub(crate) fn label_list(labels: Memo<Vec<String>>) -> AnyView {
@@ -33,10 +34,11 @@ pub(crate) fn parse_labels(input: RwSignal<String>) -> Vec<String> {
 /// A dialog form that replaces all labels.
 pub(crate) fn label_form(current: &[String], open: RwSignal<bool>, save: SaveLabels) -> AnyView {
     let (input, task, toasts) = (RwSignal::new(current.join(" ")), RequestTask::new(), Toasts::get());
+    let version = EditVersion::of(&current);
     let submit = Callback::new(move |()| {
         let save = Arc::clone(&save);
         task.run(move || {
-            let request = save(parse_labels(input));
+            let request = save(parse_labels(input), version);
             async move {
                 request.await?;
                 toasts.show("Labels saved");

@@ -17,6 +17,7 @@ use leptos::prelude::*;
 use quorate_domain::auth::oidc::{
     Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy, format_role_lines, parse_role_lines,
 };
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_domain::{Problem, Role};
 
 const INTRO: &str = "Users log in through your OpenID Connect provider. Their groups determine their role at each login. Users \
@@ -46,6 +47,7 @@ pub(crate) fn SignOn() -> AnyView {
 
 #[derive(Clone, Copy)]
 struct OidcForm {
+    version: EditVersion,
     enabled: RwSignal<bool>,
     issuer: RwSignal<String>,
     client_id: RwSignal<String>,
@@ -68,6 +70,7 @@ impl OidcForm {
         let Oidc { settings, .. } = oidc;
         let passwords = if settings.passwords == PasswordLoginPolicy::Admins { "admins" } else { "everyone" };
         Self {
+            version: oidc.version(),
             enabled: RwSignal::new(settings.enabled),
             issuer: RwSignal::new(settings.issuer.clone()),
             client_id: RwSignal::new(settings.client_id.clone()),
@@ -117,7 +120,7 @@ impl OidcForm {
     fn save(self, reload: Callback<()>) {
         self.task.run(move || async move {
             let settings = self.settings().map_err(AppError)?;
-            rpc::oidc::set_single_sign_on(settings, self.secret()).await?;
+            rpc::oidc::set_single_sign_on(settings, self.secret(), self.version).await?;
             self.toasts.show("Saved. Applies from each user's next login.");
             reload.try_run(());
             Ok(())

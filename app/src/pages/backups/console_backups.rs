@@ -28,6 +28,7 @@ use presentation::{row, status_messages, storage_warning};
 use quorate_domain::backups::console_backup::{ConsoleBackups, NewConsoleSchedule};
 use quorate_domain::backups::snapshots::{SnapshotState, Vault};
 use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{Action, Problem};
 
 const COLUMNS: [Column; 6] = [
@@ -207,6 +208,8 @@ struct ConsoleScheduleForm {
     time_zone: RwSignal<String>,
     keep: RwSignal<String>,
     enabled: RwSignal<bool>,
+    version: StoredValue<EditVersion>,
+    has_input: StoredValue<bool>,
     task: RequestTask,
     toasts: Toasts,
 }
@@ -225,6 +228,8 @@ impl ConsoleScheduleForm {
             time_zone: text(spec.as_ref().map_or("UTC".to_owned(), |spec| spec.time_zone.clone())),
             keep: text(spec.as_ref().map_or(DEFAULT_BACKUPS_TO_KEEP.to_owned(), |spec| spec.keep.to_string())),
             enabled: RwSignal::new(spec.as_ref().is_some_and(|spec| spec.enabled)),
+            version: StoredValue::new(EditVersion::of(&spec)),
+            has_input: StoredValue::new(false),
             task: RequestTask::new(),
             toasts: Toasts::get(),
         };
@@ -234,11 +239,13 @@ impl ConsoleScheduleForm {
                 form.time_zone.set(browser_time_zone());
             }
         });
-        // The button "Enable console backups" changes the schedule while the form is shown.
+        // The button "Enable console backups" or another user can change the schedule while the form is shown.
         let stored =
             memo(move || state.0.with(|backups| backups.schedule.as_ref().map(|schedule| schedule.settings.clone())));
         Effect::new(move |_| {
-            let Some(settings) = stored.get() else { return };
+            let Some(settings) = stored.get().filter(|_| !form.has_input.get_value()) else { return };
+            form.version.set_value(EditVersion::of(&settings));
+            form.keep.set(settings.keep.to_string());
             form.vault.set(settings.vault.to_string());
             form.cron.set(settings.cron);
             form.time_zone.set(settings.time_zone);
@@ -266,7 +273,9 @@ impl ConsoleScheduleForm {
         let submit = prevent_default(move || {
             self.task.run(move || async move {
                 let spec = self.to_request().map_err(AppError)?;
-                rpc::console::set_console_schedule(spec).await?;
+                let saved = rpc::console::set_console_schedule(spec, self.version.get_value()).await?;
+                let _ =
+                    (self.version.try_set_value(EditVersion::of(&saved.settings)), self.has_input.try_set_value(false));
                 self.toasts.show("The schedule was saved");
                 self.state.reload();
                 Ok(())
@@ -284,7 +293,7 @@ impl ConsoleScheduleForm {
         view! {
             <section class="panel panel-narrow" aria-label="Schedule">
                 <h2>"Schedule"</h2>
-                <form class="form" on:submit=submit>
+                <form class="form" on:submit=submit on:input=move |_| self.has_input.set_value(true)>
                     <CheckBox label="Back up the console automatically" name="copies_enabled" value=self.enabled/>
                     {cron_field("Frequency", "copies", &cron::SNAPSHOT_PRESETS, self.cron, self.task.field_error("cron"))}
                     <Field label="Time zone" name="copies_time_zone" value=self.time_zone hint="IANA name, such as Europe/Berlin or UTC" error=self.task.field_error("time_zone")/>

@@ -16,6 +16,7 @@ use crate::rpc;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault, VaultLocation, default_drill_cron};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, Problem, ScheduleId};
 use std::time::Duration;
@@ -95,6 +96,7 @@ pub(super) fn browser_time_zone() -> String {
 struct ScheduleForm {
     cluster: StoredValue<ClusterId>,
     id: StoredValue<Option<ScheduleId>>,
+    version: EditVersion,
     vault: RwSignal<String>,
     cron: RwSignal<String>,
     time_zone: RwSignal<String>,
@@ -116,6 +118,7 @@ impl ScheduleForm {
         Self {
             cluster,
             id: StoredValue::new(id),
+            version: EditVersion::of(&spec),
             vault: text(spec.as_ref().map_or(default_vault, |spec| spec.vault.to_string())),
             cron: text(spec.as_ref().map_or("0 */6 * * *".to_owned(), |spec| spec.cron.clone())),
             time_zone: text(spec.as_ref().map_or_else(browser_time_zone, |spec| spec.time_zone.clone())),
@@ -158,7 +161,9 @@ impl ScheduleForm {
         let submit = prevent_default(move || {
             self.task.run(move || async move {
                 let spec = self.to_request().map_err(AppError)?;
-                let stored = rpc::snapshots::save_schedule(self.cluster.get_value(), self.id.get_value(), spec).await?;
+                let stored =
+                    rpc::snapshots::save_schedule(self.cluster.get_value(), self.id.get_value(), spec, self.version)
+                        .await?;
                 self.toasts.show("The schedule was saved");
                 let _ = editing.try_set(None);
                 on_saved.try_run(stored);

@@ -11,6 +11,7 @@ use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{BackupSettings, Schedule, Vault};
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{Action, ClusterId, VaultId};
 
 /// An installation creates the first schedule, so a later one is the user's choice.
@@ -43,6 +44,7 @@ pub(super) fn button(
             rpc::snapshots::set_backup_settings(
                 cluster.clone(),
                 BackupSettings { default_vault: default_vault.clone() },
+                EditVersion::of(&BackupSettings { default_vault: default.get_untracked() }),
             )
             .await?;
             let _ = default.try_set(default_vault);

@@ -15,14 +15,17 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::{ConnectionMode, MemberView};
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_domain::hosts::HostSummary;
 
 pub(crate) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let capabilities = Capabilities::get();
     let content = move || {
         let (id, connection_mode, members) = view.with_untracked(|v| (v.id.clone(), v.reach, v.members.clone()));
+        let version = view.with_untracked(|v| v.version());
         let id = StoredValue::new(id);
-        view! { {member_hosts_section(id, members, capabilities)}{connection_form(id, connection_mode, open)} }.boxed()
+        view! { {member_hosts_section(id, members, capabilities)}{connection_form(id, connection_mode, version, open)} }
+            .boxed()
     };
     view! { <Dialog open=open title="Connection">{content()}</Dialog> }.boxed()
 }
@@ -58,9 +61,11 @@ fn member_host_row(
         hosts.iter().filter(|host| !host.clusters.contains(&cluster) || member.host.as_ref() == Some(&host.id));
     let mut options = vec![(String::new(), "None".to_owned())];
     options.extend(selectable.map(|host| (host.id.to_string(), host.name.clone())));
+    let stored = StoredValue::new(member.clone());
     let save = task.callback(move || async move {
-        let host = value.get_untracked().parse().ok();
-        rpc::clusters::set_member_host(id.get_value(), member_id.to_string(), host).await?;
+        let (host, version) = (value.get_untracked().parse().ok(), stored.with_value(MemberView::version));
+        rpc::clusters::set_member_host(id.get_value(), member_id.to_string(), Option::clone(&host), version).await?;
+        let _ = stored.try_update_value(|member| member.host = host);
         capabilities.reload();
         toasts.show("Host saved");
         Ok(())
@@ -77,7 +82,12 @@ fn member_host_row(
     .boxed()
 }
 
-fn connection_form(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: RwSignal<bool>) -> AnyView {
+fn connection_form(
+    id: StoredValue<ClusterId>,
+    connection_mode: ConnectionMode,
+    version: EditVersion,
+    open: RwSignal<bool>,
+) -> AnyView {
     let (task, toasts) = (RequestTask::new(), Toasts::get());
     let mode = RwSignal::new(if connection_mode == ConnectionMode::Ssh { "ssh" } else { "direct" }.to_owned());
     let [ca, certificate, key, passphrase, user, password] = [(); 6].map(|()| RwSignal::new(String::new()));
@@ -91,7 +101,7 @@ fn connection_form(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, 
             password: SecretInput::new(password.get_untracked()),
         };
         let connection_mode = if mode.get_untracked() == "ssh" { ConnectionMode::Ssh } else { ConnectionMode::Direct };
-        rpc::clusters::set_connection(id.get_value(), connection_mode, credentials).await?;
+        rpc::clusters::set_connection(id.get_value(), connection_mode, credentials, version).await?;
         let _ = open.try_set(false);
         toasts.show("Connection verified and saved");
         Ok(())

@@ -17,6 +17,7 @@ use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::fleet::{Maintenance, MaintenancePhase};
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_domain::{Action, ClusterId, Timestamp};
 use std::sync::Arc;
 
@@ -97,14 +98,14 @@ pub(super) fn labels(view: ClusterSignal) -> AnyView {
 /// The dialog that edits the "managed by" note.
 pub(super) fn managed_by_dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
-    let content = move || view.with_untracked(|v| managed_by_form(id, &v.notes.managed_by, open));
+    let content = move || view.with_untracked(|v| managed_by_form(id, &v.notes.managed_by, v.notes.version(), open));
     view! { <Dialog open=open title="Managed by">{content()}</Dialog> }.boxed()
 }
 
-fn managed_by_form(id: StoredValue<ClusterId>, current: &str, open: RwSignal<bool>) -> AnyView {
+fn managed_by_form(id: StoredValue<ClusterId>, current: &str, version: EditVersion, open: RwSignal<bool>) -> AnyView {
     let (tool, task, toasts) = (RwSignal::new(current.to_owned()), RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
-        rpc::fleet::set_managed_by(id.get_value(), tool.get_untracked()).await?;
+        rpc::fleet::set_managed_by(id.get_value(), tool.get_untracked(), version).await?;
         toasts.show("Note saved");
         let _ = open.try_set(false);
         Ok(())
@@ -124,7 +125,8 @@ pub(super) fn label_and_maintenance_dialogs(
 ) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let form = move || {
-        let save: SaveLabels = Arc::new(move |labels| Box::pin(rpc::fleet::set_labels(id.get_value(), labels)));
+        let save: SaveLabels =
+            Arc::new(move |labels, version| Box::pin(rpc::fleet::set_labels(id.get_value(), labels, version)));
         view.with_untracked(|v| label_form(&v.notes.labels, labels_open, save))
     };
     view! {

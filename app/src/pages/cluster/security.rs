@@ -44,7 +44,7 @@ fn panels(view: ClusterSignal) -> AnyView {
     let served_certificates = FetchedData::new(&id, rpc::security::certificates);
     let settings = FetchedData::new(&id, rpc::findings::cluster_thresholds).value;
     let warning_days = memo(move || match settings.get() {
-        Some((thresholds, _)) => thresholds.certificate_days,
+        Some(settings) => settings.thresholds.certificate_days,
         None => Thresholds::default().certificate_days,
     });
     view! {

@@ -259,8 +259,9 @@ fn HostActions(
     let labels = {
         let id = StoredValue::new(id.clone());
         move || {
-            let save: SaveLabels =
-                Arc::new(move |labels| Box::pin(rpc::bulk_hosts::set_host_labels(id.get_value(), labels)));
+            let save: SaveLabels = Arc::new(move |labels, version| {
+                Box::pin(rpc::bulk_hosts::set_host_labels(id.get_value(), labels, version))
+            });
             host.with_untracked(|host| label_form(&host.labels, labels_open, save))
         }
     };

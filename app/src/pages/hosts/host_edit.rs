@@ -9,6 +9,7 @@ use crate::rpc;
 use crate::rpc::hosts::{ConnectionOptions, HostSettings};
 use crate::session::SecretInput;
 use leptos::prelude::*;
+use quorate_domain::edits::Editable;
 use quorate_domain::hosts::{Elevation, HostSummary};
 use quorate_domain::{HostId, SshKeyId};
 
@@ -82,7 +83,7 @@ fn edit_form(
     } else {
         "user@host:port. If you change the address, you must verify the host key again."
     };
-    let id = host.id;
+    let (version, id) = (host.version(), host.id);
     let keys = key_options(keys);
     let jump_hosts = jump_host_options(jump_hosts.into_iter().filter(|(other, _)| *other != id).collect());
     let task = RequestTask::new();
@@ -95,7 +96,7 @@ fn edit_form(
         let secret = (elevation == Elevation::SudoPassword && !entered_password.is_empty())
             .then(|| SecretInput::new(entered_password));
         task.run(move || async move {
-            rpc::hosts::edit_host(id, HostSettings { name, target, jump, key, elevation }, secret).await?;
+            rpc::hosts::edit_host(id, HostSettings { name, target, jump, key, elevation }, secret, version).await?;
             let _ = open.try_set(false);
             on_saved.try_run(());
             Ok(())
@@ -109,7 +110,7 @@ fn edit_form(
         <Select label="SSH key" name="key" value=key options=keys error=task.field_error("key") hint="Manage keys in Settings, under SSH keys."/>
         <Select label="Root access" name="elevation" value=elevation options=elevation_options()/>
         {move || needs_password.get().then(|| view! {
-            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint=password_hint/>
+            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint=password_hint error=task.field_error("sudo_password")/>
         })}
     };
     form(task, save, fields.into_any(), dialog_buttons("Save", task, open))

@@ -6,6 +6,7 @@ use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
+use quorate_domain::edits::Editable;
 use quorate_domain::monitoring::findings::Severity;
 use quorate_domain::notifications::{Channel, ChannelKind, ChannelRequest};
 
@@ -59,6 +60,7 @@ fn split(text: &str, separators: &[char]) -> Vec<String> {
 
 fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()>) -> AnyView {
     let (task, toasts) = (RequestTask::new(), Toasts::get());
+    let version = channel.as_ref().version();
     let (id, name, kind, stored) = channel.map(|c| (Some(c.id), c.name, c.kind, c.settings)).unwrap_or_default();
     let is_editing = id.is_some();
     let (labels, to) = (stored.labels.join(" "), stored.to.join(", "));
@@ -66,6 +68,8 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
         [name, kind.label().into(), String::new(), labels, stored.user, stored.from, to, stored.ca_certificate]
             .map(RwSignal::new);
     let critical = RwSignal::new(stored.min_severity == Some(Severity::Critical));
+    // Only the API can set this.
+    let lower_severity = stored.min_severity.filter(|severity| *severity != Severity::Critical);
     let plaintext = RwSignal::new(stored.plaintext);
     let (password, signing_secret) =
         (SecretField::new(stored.has_password), SecretField::new(stored.has_signing_secret));
@@ -80,7 +84,7 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
             kind,
             url: Some(url.get_untracked()).filter(|url| !url.is_empty()),
             labels: split(&labels.get_untracked(), &[',', ' ']),
-            min_severity: critical.get_untracked().then_some(Severity::Critical),
+            min_severity: critical.get_untracked().then_some(Severity::Critical).or(lower_severity),
             user: user.get_untracked(),
             password: password.value(),
             signing_secret: signing_secret.value().filter(|_| kind == ChannelKind::Webhook),
@@ -94,7 +98,7 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
         }
         let id = id.clone();
         task.run(move || async move {
-            rpc::notifications::save_channel(id, request).await?;
+            rpc::notifications::save_channel(id, request, version).await?;
             toasts.show("Channel saved");
             open.set(false);
             on_change.try_run(());

@@ -19,6 +19,7 @@ use crate::error::{CoreError, chain};
 use crate::hosts::Hosts;
 use crate::live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource};
 use crate::permit::{Permit, act};
+use quorate_domain::clusters::fleet::ClusterNotes;
 use quorate_domain::clusters::listeners::{is_reachable_only_locally, resolve_listener_url};
 use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, ConnectionMode, Layout, client_url};
 use quorate_domain::operations::OutputLine;
@@ -55,6 +56,12 @@ impl Clusters {
             visible.push(self.clear_finished_operation(view).await);
         }
         Ok(visible)
+    }
+
+    /// Returns the notes of the permit's cluster. Its view shows a change only after the next poll.
+    pub async fn stored_notes(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterNotes, CoreError> {
+        let record = self.load_cluster_record(permit.cluster()?).await?;
+        Ok(self.store.cluster_notes(&record.id).await?)
     }
 
     /// Returns the latest view of the permit's cluster.

@@ -11,6 +11,7 @@ use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::UserSummary;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, ClusterRole, RoleAssignment};
 
 const INTRO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
@@ -84,6 +85,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
                 .into_any()
         })
         .collect_view();
+    let version = EditVersion::of(&user.clusters);
     let no_clusters = lines.is_empty();
     let (lines, id) = (StoredValue::new(lines), StoredValue::new(user.id.clone()));
     let submit = prevent_default(move || {
@@ -93,7 +95,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
                 Some(RoleAssignment { cluster: cluster.clone(), role })
             };
             let roles = lines.with_value(|lines| lines.iter().filter_map(to_assignment).collect());
-            rpc::users::set_cluster_roles(id.get_value(), roles).await?;
+            rpc::users::set_cluster_roles(id.get_value(), roles, version).await?;
             toasts.show("Roles changed. The user's sessions ended.");
             let _ = open.try_set(false);
             reload.try_run(());

@@ -14,6 +14,7 @@ use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{SessionSummary, UserState, UserSummary};
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_domain::{Role, SessionId, UserId};
 use std::future::Future;
 use std::pin::Pin;
@@ -65,6 +66,7 @@ struct UserEditor {
     id: StoredValue<UserId>,
     name_and_role: StoredValue<(String, Role)>,
     role: RwSignal<String>,
+    version: EditVersion,
     disabled: bool,
     can_log_in: bool,
     task: RequestTask,
@@ -85,6 +87,7 @@ pub(super) fn content(
         id: StoredValue::new(user.id.clone()),
         name_and_role: StoredValue::new((user.name.clone(), user.role)),
         role: RwSignal::new(user.role.to_string()),
+        version: user.version(),
         disabled: user.state == UserState::Disabled,
         can_log_in: user.kind.can_log_in(),
         task: RequestTask::new(),
@@ -147,7 +150,7 @@ impl UserEditor {
         let message = match action {
             UserAction::SaveRole => {
                 let role: Role = self.role.get_untracked().parse().unwrap_or(Role::Viewer);
-                rpc::users::set_role(id, role).await?;
+                rpc::users::set_role(id, role, self.version).await?;
                 "Role changed. The user's sessions ended."
             }
             UserAction::ToggleDisabled => {

@@ -11,6 +11,7 @@ use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::UserSummary;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::keys::{Key, KeyRule};
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, ClusterRole, Problem, Role, UserId};
@@ -204,8 +205,9 @@ impl KeyRulesForm {
             Err(problem) => return self.task.problem.set(Some(problem)),
         };
         let message = saved_message(self.original_rules.with_value(|original| *original == rules), self.is_admin);
+        let version = self.original_rules.with_value(EditVersion::of);
         self.task.run(move || async move {
-            rpc::keys::set_key_rules(self.user.get_value(), rules).await?;
+            rpc::keys::set_key_rules(self.user.get_value(), rules, version).await?;
             self.toasts.show(message);
             let _ = self.open.try_set(false);
             Ok(())

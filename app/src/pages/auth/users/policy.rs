@@ -8,6 +8,7 @@ use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
+use quorate_domain::edits::EditVersion;
 
 const TWO_FACTOR_OPTIONS: [(TwoFactorRequirement, &str, &str); 3] = [
     (TwoFactorRequirement::Nobody, "nobody", "nobody (optional for all users)"),
@@ -20,12 +21,14 @@ pub(super) fn panel(policy: LoginPolicy) -> AnyView {
         TWO_FACTOR_OPTIONS.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)
     };
     let value = RwSignal::new(value_of(policy.second_factor).to_owned());
+    let version = StoredValue::new(EditVersion::of(&policy));
     let (task, toasts) = (RequestTask::new(), Toasts::get());
     let save = task.callback(move || async move {
         let selected =
             value.with_untracked(|value| TWO_FACTOR_OPTIONS.iter().find(|choice| choice.1 == *value).map(|c| c.0));
         let policy = LoginPolicy { second_factor: selected.unwrap_or_default() };
-        rpc::users::set_login_policy(policy).await?;
+        rpc::users::set_login_policy(policy, version.get_value()).await?;
+        let _ = version.try_set_value(EditVersion::of(&policy));
         toasts.show("Saved. Applies from each user's next login.");
         Ok(())
     });

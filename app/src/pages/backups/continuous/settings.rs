@@ -12,6 +12,7 @@ use leptos::prelude::*;
 use quorate_domain::Problem;
 use quorate_domain::backups::continuous::ContinuousBackupSettings;
 use quorate_domain::backups::snapshots::Vault;
+use quorate_domain::edits::Editable;
 
 pub(super) fn button(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let open = RwSignal::new(false);
@@ -28,6 +29,7 @@ pub(super) fn button(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Va
 
 fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>>, open: RwSignal<bool>) -> AnyView {
     let (task, toasts, status) = (RequestTask::new(), Toasts::get(), recording.status.get_untracked());
+    let version = status.version();
     let options = vaults.with_untracked(|vaults| vault_options(vaults));
     let current = status.vault.map_or_else(|| default_vault_option(&vaults.get_untracked()), |id| id.to_string());
     let (enabled, vault) = (RwSignal::new(true), RwSignal::new(current));
@@ -40,7 +42,8 @@ fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>
             vault: vault.get_untracked().parse().ok(),
             retention_hours: Some(hours),
         };
-        let saved = rpc::continuous_backup::set_continuous_backup(recording.cluster.get_value(), settings).await?;
+        let saved =
+            rpc::continuous_backup::set_continuous_backup(recording.cluster.get_value(), settings, version).await?;
         toasts.show(if saved.enabled { "Continuous backup is enabled" } else { "Continuous backup is disabled" });
         let _ = recording.status.try_set(saved);
         let _ = open.try_set(false);

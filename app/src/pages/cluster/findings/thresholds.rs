@@ -7,6 +7,7 @@ use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::monitoring::findings::{ThresholdField, Thresholds};
 
 /// Renders the form inside the dialog that `open` controls.
@@ -22,6 +23,7 @@ pub(crate) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
     };
     let fields: Vec<AnyView> = inputs.iter().map(field).collect();
     let metrics_url = RwSignal::new(String::new());
+    let version = StoredValue::new(EditVersion::absent());
     let inputs = StoredValue::new(inputs);
     let fill = move |mut values: Thresholds| {
         for (field, text) in inputs.try_get_value().unwrap_or_default() {
@@ -33,9 +35,10 @@ pub(crate) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
             task.run(move || {
                 let loading = rpc::findings::cluster_thresholds(id.get_value());
                 async move {
-                    loading.await.map(|(values, url)| {
-                        fill(values);
-                        let _ = metrics_url.try_set(url);
+                    loading.await.map(|settings| {
+                        fill(settings.thresholds);
+                        let _ = version.try_set_value(EditVersion::of(&settings));
+                        let _ = metrics_url.try_set(settings.metrics_url);
                     })
                 }
             });
@@ -49,7 +52,7 @@ pub(crate) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
         }
         task.run(move || async move {
             let url = metrics_url.get_untracked().trim().to_owned();
-            rpc::findings::set_thresholds(id.get_value(), values, url).await?;
+            rpc::findings::set_thresholds(id.get_value(), values, url, version.get_value()).await?;
             toasts.show("Thresholds saved");
             let _ = open.try_set(false);
             Ok(())

@@ -13,6 +13,7 @@ use crate::pages::backups::cron;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::Problem;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 
@@ -82,7 +83,8 @@ fn facts(schedule: Option<DefragSchedule>) -> AnyView {
 }
 
 fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
-    let current = stored.value.get_untracked().flatten().map(|schedule| schedule.settings).unwrap_or_default();
+    let current = stored.value.get_untracked().flatten().map(|schedule| schedule.settings);
+    let (version, current) = (EditVersion::of(&current), current.unwrap_or_default());
     let texts = [current.cron, current.time_zone, current.min_percent.to_string(), mebibytes_text(current.min_bytes)];
     let [cron, zone, percent, mebibytes] = texts.map(RwSignal::new);
     let (task, toasts) = (RequestTask::new(), Toasts::get());
@@ -93,7 +95,7 @@ fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
             min_percent: parse_number(percent, "min_percent")?,
             min_bytes: parse_mebibytes(&mebibytes.get_untracked())?,
         };
-        let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings).await?;
+        let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings, version).await?;
         let _ = (stored.value.try_set(Some(Some(saved))), open.try_set(false));
         toasts.show("Schedule saved");
         Ok(())

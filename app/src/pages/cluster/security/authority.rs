@@ -20,6 +20,7 @@ use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::Scheme;
+use quorate_domain::edits::Editable;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::pki::{CertificateInfo, ClusterPki};
 
@@ -159,6 +160,7 @@ fn uploaded_certificate_rows(pki: &ClusterPki, days: u32, now: Timestamp, is_adm
 
 fn import_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>, on_import: Callback<()>) -> AnyView {
     let [certificate, key, passphrase] = [(); 3].map(|()| RwSignal::new(String::new()));
+    let version = pki.value.with_untracked(|pki| pki.as_ref().version());
     let for_next_rotation = RwSignal::new(false);
     let (task, toasts) = (RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
@@ -169,6 +171,7 @@ fn import_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>, on_import: Ca
             key,
             SecretInput::new(passphrase.get_untracked()),
             for_next_rotation.get_untracked(),
+            version,
         )
         .await?;
         let _ = (pki.value.try_set(Some(stored)), open.try_set(false), on_import.try_run(()));
@@ -191,12 +194,14 @@ fn upload_form(pki: FetchedData<ClusterPki>, open: RwSignal<bool>) -> AnyView {
     let submit = task.callback(move || async move {
         let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
         let member = member.get_untracked().trim().to_owned();
+        let version = pki.value.with_untracked(|pki| pki.as_ref().and_then(|pki| pki.supplied.get(&member)).version());
         let stored = rpc::security::supply_certificate(
             id,
             member,
             certificate.get_untracked(),
             key,
             SecretInput::new(passphrase.get_untracked()),
+            version,
         )
         .await?;
         let _ = (pki.value.try_set(Some(stored)), open.try_set(false));

@@ -1,6 +1,6 @@
 //! etcd's roles and their permissions.
 
-use super::users::{DELETE, EDIT, dialog_title, name_taken_error};
+use super::users::{DELETE, EDIT, dialog_title};
 use super::{FetchedData, deletion_dialog};
 use crate::components::display::{Cell, Column, DataTable, Row};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, dialog_buttons, form};
@@ -11,6 +11,7 @@ use crate::error::AppError;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::Problem;
+use quorate_domain::edits::Editable;
 use quorate_domain::etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, ROOT};
 use quorate_domain::keys::Key;
 
@@ -117,7 +118,9 @@ impl PermissionDraft {
 
 fn role_form(auth: FetchedData<EtcdAuth>, existing_name: String, open: RwSignal<bool>) -> AnyView {
     let is_new = existing_name.is_empty();
-    let initial: Vec<PermissionDraft> = match auth.value.get_untracked().unwrap_or_default().role(&existing_name) {
+    let state = auth.value.get_untracked().unwrap_or_default();
+    let version = state.role(&existing_name).version();
+    let initial: Vec<PermissionDraft> = match state.role(&existing_name) {
         Some(role) => {
             role.permissions.iter().enumerate().map(|(draft_id, p)| PermissionDraft::new(draft_id, Some(p))).collect()
         }
@@ -136,12 +139,9 @@ fn role_form(auth: FetchedData<EtcdAuth>, existing_name: String, open: RwSignal<
     let all_keys = EtcdPermission { key: Key::default(), range_end: None, access: EtcdAccess::Read };
     let submit = task.callback(move || async move {
         let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
-        if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some())) {
-            return Err(name_taken_error("role"));
-        }
         let permissions: Result<Vec<_>, _> = drafts.get_untracked().iter().map(PermissionDraft::permission).collect();
         let permissions = permissions.map_err(|message| AppError(Problem::field("permissions", message)))?;
-        rpc::security::put_etcd_role(auth.cluster.get_value(), name, permissions).await?;
+        rpc::security::put_etcd_role(auth.cluster.get_value(), name, permissions, version).await?;
         let _ = (open.try_set(false), auth.reload.try_run(()));
         toasts.show("Role saved");
         Ok(())

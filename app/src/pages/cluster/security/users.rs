@@ -6,12 +6,12 @@ use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAc
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{BoxedView, memo};
-use crate::error::AppError;
 use crate::session::SecretInput;
 use crate::{routes, rpc};
 use leptos::prelude::*;
+use quorate_domain::ClusterId;
+use quorate_domain::edits::Editable;
 use quorate_domain::etcd::auth::{EtcdAuth, EtcdUser, ROOT};
-use quorate_domain::{ClusterId, Problem};
 
 const COLUMNS: [Column; 3] = [Column::text("User"), Column::text("Roles"), Column::actions()];
 pub(super) const EDIT: RowAction = RowAction { id: "edit", label: "Edit…" };
@@ -98,12 +98,6 @@ pub(super) fn dialog_title(kind: &str, name: String) -> String {
     if name.is_empty() { format!("Add a {kind}") } else { format!("Edit {kind} {name}") }
 }
 
-/// The error for a duplicate name. The API overwrites an object with the same name, so a creation form must reject
-/// existing names itself.
-pub(super) fn name_taken_error(kind: &str) -> AppError {
-    AppError(Problem::field("name", format!("A {kind} with this name exists already")))
-}
-
 fn rows(auth: &EtcdAuth) -> Vec<Row> {
     let row = |EtcdUser { name, roles }: &EtcdUser| {
         let is_console_user = auth.console_user.as_ref() == Some(name);
@@ -120,6 +114,7 @@ fn rows(auth: &EtcdAuth) -> Vec<Row> {
 fn user_form(auth: FetchedData<EtcdAuth>, existing_name: String, open: RwSignal<bool>) -> AnyView {
     let state = auth.value.get_untracked().unwrap_or_default();
     let is_new = existing_name.is_empty();
+    let version = state.user(&existing_name).version();
     let granted = state.user(&existing_name).map(|user| user.roles.clone()).unwrap_or_default();
     let non_root_roles = state.roles.iter().map(|role| role.name.as_str()).filter(|name| *name != ROOT);
     let choice = |role: &str| (role.to_owned(), RwSignal::new(granted.iter().any(|name| name == role)));
@@ -139,13 +134,10 @@ fn user_form(auth: FetchedData<EtcdAuth>, existing_name: String, open: RwSignal<
     let (choices, task, toasts) = (StoredValue::new(choices), RequestTask::new(), Toasts::get());
     let submit = task.callback(move || async move {
         let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
-        if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some())) {
-            return Err(name_taken_error("user"));
-        }
         let password = Some(password.get_untracked()).filter(|text| !text.is_empty()).map(SecretInput::new);
         let checked = choices.get_value().into_iter().filter(|(_, checked)| checked.get_untracked());
         let roles = checked.map(|(role, _)| role).collect();
-        rpc::security::put_etcd_user(auth.cluster.get_value(), name, password, roles).await?;
+        rpc::security::put_etcd_user(auth.cluster.get_value(), name, password, roles, version).await?;
         let _ = (open.try_set(false), auth.reload.try_run(()));
         toasts.show("User saved");
         Ok(())

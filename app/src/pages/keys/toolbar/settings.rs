@@ -11,6 +11,7 @@ use crate::pages::keys::browser::KeyBrowser;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::Problem;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::keys::{Key, KeySettings, MAX_UNDO_HOURS};
 use quorate_domain::problem::FieldError;
 
@@ -84,7 +85,7 @@ impl SettingsInput {
 }
 
 fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> AnyView {
-    let input = SettingsInput::from_settings(settings);
+    let (input, version) = (SettingsInput::from_settings(settings), EditVersion::of(settings));
     let (masked, hours) = (RwSignal::new(input.masked), RwSignal::new(input.hours));
     let (mask_all, hash_in_audit) = (RwSignal::new(input.mask_all), RwSignal::new(input.hash_in_audit));
     let (task, toasts) = (RequestTask::new(), Toasts::get());
@@ -100,7 +101,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
             Err(problem) => return task.problem.set(Some(problem)),
         };
         task.run(move || async move {
-            rpc::keys::set_key_settings(browser.cluster(), settings).await?;
+            rpc::keys::set_key_settings(browser.cluster(), settings, version).await?;
             toasts.show("Settings saved");
             let _ = open.try_set(false);
             // Reload the selected value, because its masking may have changed.

@@ -19,7 +19,7 @@ pub struct ThresholdField {
 
 macro_rules! thresholds {
     ($($name:ident = $default:literal, $min:literal..=$max:literal, $label:literal;)+) => {
-        /// The values at which findings appear. An omitted field has its default value.
+        /// The values at which findings appear.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
         #[serde(default, deny_unknown_fields)]
