@@ -27,36 +27,30 @@ impl StoragePurpose {
     }
 }
 
-/// Returns the storage locations to try, in order. `vaults` is sorted oldest first.
+/// Returns the storage locations to try, in order. `vaults` is sorted oldest first. If no default was chosen, the
+/// oldest storage is the default, or the source of a point-in-time snapshot.
 pub fn rank_destinations<'a>(
     vaults: &'a [Vault],
     cluster_default: Option<&VaultId>,
     purpose: &StoragePurpose,
 ) -> Vec<&'a Vault> {
-    use StoragePurpose as P;
-    let is_cluster_default = |vault: &Vault| Some(&vault.id) == cluster_default;
-    let has_problem = |vault: &Vault| !vault.problem.is_empty();
-    let mut ranked: Vec<&Vault> = vaults.iter().collect();
-
-    let has_fallback = if vaults.iter().any(|vault| vault.is_default) {
-        // A default stays first despite a problem, which may be out of date.
-        ranked.sort_by_key(|v| (!is_cluster_default(v), !v.is_default, has_problem(v), v.recipient.is_none()));
-        if matches!(purpose, P::PointInTime { .. }) {
-            ranked.retain(|vault| vault.recipient.is_none() || vault.has_identity);
-        }
-        purpose.allows_fallback()
-    } else {
-        // API clients rely on these defaults.
-        ranked.sort_by_key(|vault| match purpose {
-            P::ManualSnapshot | P::Upload => !is_cluster_default(vault),
-            P::NewSchedule | P::SafetySnapshot => has_problem(vault),
-            P::PointInTime { source } => vault.id != *source,
-            P::ContinuousBackup | P::ConsoleBackup => false,
-        });
-        *purpose == P::SafetySnapshot
+    let source = match purpose {
+        StoragePurpose::PointInTime { source } => Some(source),
+        _ => None,
     };
+    let chosen = vaults.iter().find(|vault| vault.is_default).map(|vault| &vault.id);
+    let default = chosen.or(source).or(vaults.first().map(|vault| &vault.id));
 
-    if !has_fallback {
+    let mut ranked: Vec<&Vault> = vaults.iter().collect();
+    if source.is_some() {
+        ranked.retain(|vault| vault.recipient.is_none() || vault.has_identity);
+    }
+    // A default stays first despite a problem, which may be out of date.
+    ranked.sort_by_key(|vault| {
+        let id = Some(&vault.id);
+        (id != cluster_default, id != default, !vault.problem.is_empty(), vault.recipient.is_none())
+    });
+    if !purpose.allows_fallback() {
         ranked.truncate(1);
     }
     ranked
@@ -81,25 +75,20 @@ mod tests {
     }
 
     #[test]
-    fn without_a_console_default_the_released_defaults_apply() {
-        let mut vaults = vaults();
-        assert_eq!(order(&vaults, None, &P::SafetySnapshot), "012");
-        vaults[0].problem = "its disk is gone".into();
-        for (purpose, plain, with_cluster_default) in [
-            (P::ManualSnapshot, "0", "2"),
-            (P::Upload, "0", "2"),
-            (P::NewSchedule, "1", "1"),
-            (P::SafetySnapshot, "120", "120"),
-            (P::ContinuousBackup, "0", "0"),
-            (P::ConsoleBackup, "0", "0"),
-            (P::PointInTime { source: id(1) }, "1", "1"),
-        ] {
-            assert_eq!(order(&vaults, None, &purpose), plain, "{purpose:?}");
-            assert_eq!(order(&vaults, Some(2), &purpose), with_cluster_default, "{purpose:?}");
+    fn oldest_storage_ranks_like_a_chosen_default() {
+        let mut implicit = vaults();
+        implicit[0].problem = "its disk is gone".into();
+        let mut chosen = implicit.clone();
+        chosen[0].is_default = true;
+        for purpose in
+            [P::ManualSnapshot, P::NewSchedule, P::ContinuousBackup, P::ConsoleBackup, P::Upload, P::SafetySnapshot]
+        {
+            for cluster_default in [None, Some(2)] {
+                let expected = order(&chosen, cluster_default, &purpose);
+                assert_eq!(order(&implicit, cluster_default, &purpose), expected, "{purpose:?}");
+            }
         }
-
-        vaults.iter_mut().for_each(|vault| vault.problem = "its disk is gone".into());
-        assert_eq!(order(&vaults, None, &P::NewSchedule), "0");
+        assert_eq!(order(&implicit, None, &P::PointInTime { source: id(1) }), "120");
     }
 
     #[test]
