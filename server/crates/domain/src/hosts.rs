@@ -250,7 +250,7 @@ pub struct HostFacts {
     pub root: bool,
     /// Free bytes in the data directory's file system.
     pub data_free: JsonU64,
-    /// Size of the data directory's file system in bytes; 0 in older facts that did not record the size.
+    /// Size of the data directory's file system in bytes; 0 if it is unknown.
     #[serde(default)]
     pub data_size: JsonU64,
     /// Free bytes in the file system of /usr/bin.
@@ -364,7 +364,7 @@ pub struct DiskLatency {
     pub max_micros: u32,
     /// Number of writes.
     pub writes: u32,
-    /// The directory whose file system was measured; `/var/lib/etcd` in older facts that did not record it.
+    /// The directory whose file system was measured.
     #[serde(default = "default_data_dir")]
     pub dir: String,
 }

@@ -161,7 +161,6 @@ pub struct TotpEnrolment {
     /// The `otpauth://` URI, for an app on the same device.
     pub uri: String,
     /// The URI as a QR code: the SVG path of its dark modules.
-    #[serde(rename = "picture")]
     pub qr_path: String,
     /// Width and height of the QR code in modules, including the quiet zone.
     pub width: u32,
