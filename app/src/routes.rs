@@ -3,7 +3,8 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quorate_domain::auth::users::LoginStep;
-use quorate_domain::keys::{ImportOptions, Key};
+use quorate_domain::keys::Key;
+use quorate_domain::reading::Reading;
 use quorate_domain::{Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SnapshotId};
 use std::borrow::Cow;
 
@@ -153,11 +154,12 @@ pub(crate) fn export_file(id: &ClusterId, prefix: &Key, format: &str, revision: 
 }
 
 /// The upload endpoint for a key export.
-pub(crate) fn upload_key_file(id: &ClusterId, name: &str, options: ImportOptions) -> String {
-    let format = options.format.map(|format| format!("&format={}", format.as_str())).unwrap_or_default();
-    let decode = options.decode.map(|decode| format!("&decode={}", decode.as_str())).unwrap_or_default();
-    let backslashes = if options.literal_backslashes { "&literal_backslashes=true" } else { "" };
-    format!("/transfers/clusters/{id}/keys/files?name={}{format}{decode}{backslashes}", escape(name))
+pub(crate) fn upload_key_file(id: &ClusterId, name: &str, readings: &[Reading]) -> String {
+    format!("/transfers/clusters/{id}/keys/files?name={}{}", escape(name), reading_params(readings))
+}
+
+fn reading_params(readings: &[Reading]) -> String {
+    readings.iter().map(|reading| format!("&{}={}", escape(&reading.parameter), escape(&reading.value))).collect()
 }
 
 /// The download path for a stored key export. Without `reveal`, masked keys are omitted.
@@ -210,10 +212,10 @@ pub(crate) fn snapshot_file(id: &SnapshotId) -> String {
 
 /// The upload endpoint for a snapshot. The snapshot is assigned to `cluster`, or is listed under `name` if `cluster` is
 /// empty. `vault` is the ID of the destination backup storage.
-pub(crate) fn upload_snapshot(cluster: &str, name: &str, vault: &str) -> String {
+pub(crate) fn upload_snapshot(cluster: &str, name: &str, vault: &str, readings: &[Reading]) -> String {
     let owner =
         if cluster.is_empty() { format!("name={}", escape(name)) } else { format!("cluster={}", escape(cluster)) };
-    format!("/transfers/snapshots?{owner}&vault={}", escape(vault))
+    format!("/transfers/snapshots?{owner}&vault={}{}", escape(vault), reading_params(readings))
 }
 
 /// The wizard that replaces a cluster's data with a snapshot.
@@ -331,7 +333,7 @@ mod tests {
         let (id, prefix) = (ClusterId::from_random([1; 10]), Key::raw("/a b/"));
         let export = export_file(&id, &prefix, "yaml", Some(7), true);
         assert!(export.ends_with("/export?prefix=/a%20b/&format=yaml&revision=7&reveal=true"), "{export}");
-        assert!(upload_key_file(&id, "a&b.json", ImportOptions::default()).ends_with("/keys/files?name=a%26b.json"));
+        assert!(upload_key_file(&id, "a&b.json", &[]).ends_with("/keys/files?name=a%26b.json"));
         let copy = copy_keys_to(&id, &ClusterId::from_random([2; 10]), &prefix);
         assert!(copy.contains("/copy-keys?prefix=/a%20b/&to=c-"), "{copy}");
     }

@@ -109,6 +109,12 @@ impl ImportWizard {
             Some(file) => self.selected_file(&file),
             None => self.file_picker(),
         };
+        let upload_error = self.upload_task.field_error("file");
+        let failure_note = move || {
+            upload_error
+                .get()
+                .map(|_| view! { <p class="muted">"Nothing was imported, and the file was not saved."</p> })
+        };
         let show_stored = memo(move || !has_file.get() && !self.files.with(Vec::is_empty));
         let stored_files = move || show_stored.get().then(|| self.stored_files());
         let show_options = memo(move || self.has_local_file.get() || !has_file.get());
@@ -129,6 +135,8 @@ impl ImportWizard {
                 <section class="panel" aria-label="File">
                     <h2>{heading}</h2>
                     {move || file()}
+                    {self.options.answers.upload_view(self.upload_task, Callback::new(|()| ()))}
+                    {move || failure_note()}
                     {move || options()}
                     {move || stored_files()}
                 </section>
@@ -154,16 +162,15 @@ impl ImportWizard {
     }
 
     fn file_picker(self) -> AnyView {
-        let error = self.upload_task.field_error("file");
-        let on_select = Callback::new(move |()| self.upload_file());
-        let failure_note = move || error.get().map(|_| "Nothing was imported, and the file was not saved.");
+        let on_select = Callback::new(move |()| {
+            self.options.answers.clear();
+            self.upload_file();
+        });
         view! {
             <p class="muted">
                 "JSON, YAML, CSV, TSV, .env, Java properties, etcdctl output or a Consul export, optionally compressed with gzip. Up to 512 MiB. Keys keep the names in the file. Nothing is written until you start the import."
             </p>
             {self.upload.view(on_select, "validating the file")}
-            <p class="field-error" role="alert">{move || error.get()}</p>
-            <p class="muted">{move || failure_note()}</p>
             <ProblemBox problem=self.upload_task.general_error()/>
         }
         .into_any()
@@ -188,7 +195,7 @@ impl ImportWizard {
                     // If the deletion fails, the outdated file expires like any other upload.
                     let _ = rpc::keys::delete_key_file(cluster.clone(), outdated.id).await;
                 }
-                let result = self.upload.send::<KeyFile>(&routes::upload_key_file(&cluster, &name, options)).await;
+                let result = self.upload.send::<KeyFile>(&routes::upload_key_file(&cluster, &name, &options)).await;
                 if let Ok(Some(stored)) = &result {
                     let _ = self.files.try_update(|files| files.insert(0, stored.clone()));
                     let _ = self.selected.try_set(Some(stored.clone()));
@@ -221,6 +228,7 @@ impl ImportWizard {
             self.upload.cancel();
             self.upload_task.problem.set(None);
             self.has_local_file.set(false);
+            self.options.answers.clear();
             self.selected.set(Some(selected.clone()));
         });
         view! {

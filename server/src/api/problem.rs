@@ -11,6 +11,7 @@ use http::{HeaderValue, StatusCode, header};
 use quorate_core::error::CoreError;
 use quorate_domain::operations::plan::PlanView;
 use quorate_domain::problem::FieldError;
+use quorate_domain::reading::Reading;
 use quorate_domain::{Problem, ProblemKind};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -40,6 +41,9 @@ pub struct ProblemBody {
     /// Errors for individual fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldError>,
+    /// The possible readings of an ambiguous file. Repeat the upload with the parameter of the intended reading.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub readings: Vec<Reading>,
     /// The current plan, if it has changed since it was reviewed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<Box<PlanView>>,
@@ -47,8 +51,8 @@ pub struct ProblemBody {
 
 impl ProblemBody {
     fn new(problem: Problem, plan: Option<Box<PlanView>>) -> Self {
-        let Problem { kind, title, detail, fields } = problem;
-        Self { type_uri: "about:blank", status: kind.status(), kind, title, detail, fields, plan }
+        let Problem { kind, title, detail, fields, readings } = problem;
+        Self { type_uri: "about:blank", status: kind.status(), kind, title, detail, fields, readings, plan }
     }
 }
 

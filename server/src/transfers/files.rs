@@ -17,7 +17,7 @@ use http::{HeaderName, StatusCode, header};
 use quorate_core::actor::Actor;
 use quorate_core::keys::{ExportQuery, FileFormat};
 use quorate_core::permit::act;
-use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, Key, KeyFile};
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ImportSwitch, Key, KeyFile};
 use quorate_domain::{ClusterId, KeyFileId, Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -40,19 +40,55 @@ pub struct UploadQuery {
     /// `ndjson`, `json`, `json-map`, `yaml`, `etcdctl`, `etcdctl-simple`, `consul`, `csv`, `tsv`, `env` or
     /// `properties`. Detected if absent.
     pub format: Option<String>,
-    /// The encoding to remove: `base64` or `hex` from keys and values, or `base64-values` from values only.
+    /// The encoding to remove: `base64` or `hex` from keys and values, or `base64-values` from values only. `none`
+    /// imports text that looks encoded as it is.
     pub decode: Option<String>,
-    /// Read backslashes as ordinary characters and not as escape sequences.
-    #[serde(default)]
-    pub literal_backslashes: bool,
+    /// The character encoding of a file without a byte order mark, such as `windows-1251`. Default: UTF-8.
+    pub encoding: Option<String>,
+    /// Whether backslashes are ordinary characters, or begin escape sequences.
+    pub literal_backslashes: Option<bool>,
+    /// Whether quotes in a table or within an unquoted `.env` value are ordinary characters.
+    pub literal_quotes: Option<bool>,
+    /// Whether backticks and backslashes in a Markdown table are ordinary characters.
+    pub literal_markup: Option<bool>,
+    /// Whether a table has a header.
+    pub header: Option<bool>,
+    /// Whether the rows of a table that begin with `#` are comments.
+    pub comments: Option<bool>,
+    /// Whether to remove the spaces around the cells of a table, or after the keys of plain `etcdctl` output.
+    pub trim_spaces: Option<bool>,
+    /// Whether a list, or a structure below an absolute path, becomes one key per item, or one JSON value.
+    pub flatten: Option<bool>,
+    /// Whether to import v2 keys that have a TTL, without their TTL, or to skip them.
+    pub expiring_keys: Option<bool>,
+    /// Confirms that the lines are alternating keys and values.
+    pub line_pairs: Option<bool>,
+    /// Confirms a file in which every value is empty.
+    pub empty_values: Option<bool>,
+    /// Confirms a response that may lack some keys of its range.
+    pub partial: Option<bool>,
 }
 
 impl UploadQuery {
     fn options(&self) -> Result<ImportOptions, Problem> {
+        let switches = [
+            (ImportSwitch::LiteralBackslashes, self.literal_backslashes),
+            (ImportSwitch::LiteralQuotes, self.literal_quotes),
+            (ImportSwitch::LiteralMarkup, self.literal_markup),
+            (ImportSwitch::Header, self.header),
+            (ImportSwitch::Comments, self.comments),
+            (ImportSwitch::TrimSpaces, self.trim_spaces),
+            (ImportSwitch::Flatten, self.flatten),
+            (ImportSwitch::ExpiringKeys, self.expiring_keys),
+            (ImportSwitch::LinePairs, self.line_pairs),
+            (ImportSwitch::EmptyValues, self.empty_values),
+            (ImportSwitch::Partial, self.partial),
+        ];
         Ok(ImportOptions {
             format: parse_choice("format", self.format.as_deref(), &ImportFormat::ALL, ImportFormat::as_str)?,
             decode: parse_choice("decode", self.decode.as_deref(), &ImportDecoding::ALL, ImportDecoding::as_str)?,
-            literal_backslashes: self.literal_backslashes,
+            encoding: self.encoding.clone(),
+            switches: switches.into_iter().filter_map(|(switch, answer)| Some((switch, answer?))).collect(),
         })
     }
 }

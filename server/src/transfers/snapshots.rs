@@ -34,6 +34,9 @@ pub struct SnapshotUpload {
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub name: String,
+    /// The number of the database to take from an archive with several, from 1. The error for such an archive lists
+    /// them in `readings`.
+    pub database: Option<usize>,
 }
 
 /// The form of a downloaded snapshot.
@@ -84,8 +87,8 @@ pub async fn store_upload(
     let scope = query.cluster.clone().map_or(Scope::Global, Scope::Cluster);
     let permit = state.console.auth.permit::<act::ManageSnapshots>(actor, scope).await?;
     let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let SnapshotUpload { cluster, vault, name } = query;
-    let upload = NewUpload { cluster, vault, name, bytes: length };
+    let SnapshotUpload { cluster, vault, name, database } = query;
+    let upload = NewUpload { cluster, vault, name, bytes: length, database };
     Ok(state.console.backups.upload_snapshot(&permit, upload, body.into_data_stream()).await?)
 }
 

@@ -6,7 +6,7 @@
 use super::default_vault::default_vault_option;
 use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
-use crate::components::forms::{Field, Select, Upload, close_dialog_button};
+use crate::components::forms::{Field, Readings, Select, Upload, close_dialog_button};
 use crate::components::layout::{Dialog, Toasts};
 use crate::data::{BoxedView, memo};
 use crate::routes;
@@ -58,13 +58,19 @@ fn content(
         UploadTarget::Fixed(cluster) => cluster.to_string(),
         UploadTarget::Selectable(_) => String::new(),
     });
-    let on_file_selected = task.callback(move || async move {
+    let readings = Readings::new();
+    let send = task.callback(move || async move {
         let snapshot_name = if name.with_untracked(|name| name.trim().is_empty()) {
             upload.selected_file().map(|(file, _)| file_stem(&file).to_owned()).unwrap_or_default()
         } else {
             name.get_untracked()
         };
-        let path = routes::upload_snapshot(&cluster.get_untracked(), &snapshot_name, &vault.get_untracked());
+        let path = routes::upload_snapshot(
+            &cluster.get_untracked(),
+            &snapshot_name,
+            &vault.get_untracked(),
+            &untrack(|| readings.get()),
+        );
         if let Some(snapshot) = upload.send::<Snapshot>(&path).await? {
             toasts.show(format!("{} was uploaded and is intact", snapshot.name));
             on_uploaded.try_run(snapshot);
@@ -90,7 +96,10 @@ fn content(
             .into_any()
         }
     };
-    let file_error = task.field_error("file");
+    let on_file_selected = Callback::new(move |()| {
+        readings.clear();
+        send.try_run(());
+    });
     view! {
         <p class="muted">
             "A snapshot saved by etcdctl, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz, .zip or .age. The console verifies it during the upload."
@@ -98,7 +107,7 @@ fn content(
         {cluster_fields}
         <Select label="Backup storage" name="upload_vault" value=vault options=vaults/>
         {upload.view(on_file_selected, "verifying the file")}
-        <p class="field-error" role="alert">{move || file_error.get()}</p>
+        {readings.upload_view(task, send)}
         <ProblemBox problem=task.general_error()/>
         <div class="form-actions">{close_dialog_button("Close", open)}</div>
     }

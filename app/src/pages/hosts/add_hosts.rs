@@ -3,7 +3,7 @@
 //! A preview shows how each line was read before the form is submitted. The server applies the same validation.
 
 use crate::components::display::{Cell, Column, CopyBox, DataTable, Row};
-use crate::components::forms::{Button, ButtonVariant, Field, Select, TextArea, form};
+use crate::components::forms::{Button, ButtonVariant, Field, Readings, Select, TextArea, form};
 use crate::components::hosts::known_hosts::KnownHostsInput;
 use crate::components::layout::Toasts;
 use crate::components::{RequestTask, load};
@@ -146,7 +146,14 @@ fn AddHostsForm(connection_mode_options: ConnectionOptions) -> AnyView {
     let known_hosts = KnownHostsInput::new();
     let toasts = Toasts::get();
     let task = RequestTask::new();
-    let lines = memo(move || text.with(|text| HostList::parse(text)));
+    let readings = Readings::new();
+    let lines = memo(move || text.with(|text| HostList::parse_with(text, &readings.get())));
+    // An answer must not apply to a list that is pasted later.
+    Effect::new(move |_| {
+        text.track();
+        readings.clear();
+    });
+    let question = readings.view(memo(move || lines.with(|list| list.question.clone())), Callback::new(|()| ()));
     let ignored = memo(move || lines.with(|list| list.ignored.join(", ")));
     let preview = preview_table("Preview", HOST_COLUMNS, memo(move || lines.with(host_rows)));
     let skipped = preview_table("Skipped lines", SKIPPED_COLUMNS, memo(move || lines.with(skipped_rows)));
@@ -186,6 +193,7 @@ fn AddHostsForm(connection_mode_options: ConnectionOptions) -> AnyView {
         <TextArea label="Hosts" name="hosts" value=text error=error rows=6
             placeholder="ops@10.0.0.11:22 lab1 rack=4a env=prod"
             hint="One user@host:port per line (defaults: root, 22) with an optional name and labels, or a table with a header, an Ansible inventory, ssh_config or /etc/hosts."/>
+        {question}
         {preview}
         {skipped}
         {move || ignored.with(|names| (!names.is_empty()).then(|| view! {
@@ -210,14 +218,13 @@ fn AddHostsForm(connection_mode_options: ConnectionOptions) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::ProblemKind;
     use quorate_domain::problem::FieldError;
 
     #[test]
     fn maps_server_errors_to_pasted_line_numbers() {
         let lines = HostList::parse("a\n\nb");
         let fields = vec![FieldError { field: "hosts.1.target".into(), message: "b is registered already".into() }];
-        let problem = Problem { kind: ProblemKind::Invalid, title: String::new(), detail: String::new(), fields };
+        let problem = Problem::invalid(fields);
         assert_eq!(server_error_text(&lines, &problem).as_deref(), Some("Line 3: b is registered already"));
     }
 }

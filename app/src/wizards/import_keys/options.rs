@@ -1,18 +1,20 @@
 //! The parsing options of an upload, and the report on how a file was parsed.
 
 use crate::components::display::{Note, Tone};
-use crate::components::forms::{CheckBox, Select};
+use crate::components::forms::{CheckBox, Readings, Select};
 use crate::data::BoxedView;
 use crate::wizards::option;
 use leptos::prelude::*;
-use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportSwitch, ParseReport};
+use quorate_domain::reading::Reading;
 
-/// The form fields for [`ImportOptions`].
+/// The parsing options: the form fields, and the answers to the file's questions.
 #[derive(Clone, Copy)]
 pub(super) struct OptionFields {
     format: RwSignal<String>,
     decode: RwSignal<String>,
     literal_backslashes: RwSignal<bool>,
+    pub(super) answers: Readings,
 }
 
 impl OptionFields {
@@ -21,6 +23,7 @@ impl OptionFields {
             format: RwSignal::new(String::new()),
             decode: RwSignal::new(String::new()),
             literal_backslashes: RwSignal::new(false),
+            answers: Readings::new(),
         }
     }
 
@@ -28,22 +31,27 @@ impl OptionFields {
         self.format.set(String::new());
         self.decode.set(String::new());
         self.literal_backslashes.set(false);
+        self.answers.clear();
     }
 
     /// The selected options, or `None` after the user has left the page.
-    pub(super) fn get(self) -> Option<ImportOptions> {
-        let (format, decode) = (self.format.try_get()?, self.decode.try_get()?);
-        Some(ImportOptions {
-            format: ImportFormat::ALL.into_iter().find(|candidate| candidate.as_str() == format),
-            decode: ImportDecoding::ALL.into_iter().find(|candidate| candidate.as_str() == decode),
-            literal_backslashes: self.literal_backslashes.try_get()?,
-        })
+    pub(super) fn get(self) -> Option<Vec<Reading>> {
+        let fields = [("format", self.format.try_get()?), ("decode", self.decode.try_get()?)];
+        let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
+        let mut options: Vec<Reading> = fields.map(|(name, value)| Reading::new(name, value, "")).collect();
+        if self.literal_backslashes.try_get()? {
+            options.extend(ImportSwitch::LiteralBackslashes.reading(true));
+        }
+        // A field that is set takes precedence over an earlier answer.
+        let mut answers = self.answers.get();
+        answers.retain(|answer| options.iter().all(|option| option.parameter != answer.parameter));
+        Some([options, answers].concat())
     }
 
     pub(super) fn view(self) -> AnyView {
         let mut formats = vec![option("", "Detect automatically")];
         formats.extend(ImportFormat::ALL.map(|format| option(format.as_str(), format.label())));
-        let mut decodings = vec![option("", "Nothing")];
+        let mut decodings = vec![option("", "Detect automatically")];
         decodings.extend(ImportDecoding::ALL.map(|decoding| option(decoding.as_str(), decoding.label())));
         view! {
             <div class="form-grid">

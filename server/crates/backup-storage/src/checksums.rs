@@ -16,6 +16,11 @@ const BLOCK_BYTES: u64 = 512;
 const KEY_MARKERS: [(RequiredKey, &[u8]); 2] =
     [(RequiredKey::KubernetesEncryption, b"k8s:enc:"), (RequiredKey::ServerToken, b"\x0a\x17/bootstrap/")];
 
+/// Whether a database file of this size ends with etcd's checksum.
+pub(crate) fn has_etcd_checksum(bytes: u64) -> bool {
+    bytes % BLOCK_BYTES == CHECKSUM_BYTES as u64
+}
+
 /// The kind of content that a file must have to be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ContentKind {
@@ -179,7 +184,7 @@ impl StreamVerifier {
             return Err(InvalidDatabase::Empty);
         }
         let needed = bolt::min_file_size(&self.head).ok_or(InvalidDatabase::NotADatabase)?;
-        let has_checksum = self.bytes % BLOCK_BYTES == CHECKSUM_BYTES as u64;
+        let has_checksum = has_etcd_checksum(self.bytes);
         let actual = if has_checksum { self.bytes - CHECKSUM_BYTES as u64 } else { self.bytes };
         if actual < needed {
             return Err(InvalidDatabase::Truncated { actual, needed });

@@ -21,6 +21,6 @@ pub use checksums::{ContentKind, InvalidDatabase, StreamSummary, StreamVerifier}
 pub use encryption::{add_identities, decrypt_if_encrypted, generate_identity, recipients_of};
 pub use error::VaultError;
 pub use s3::AwsChain;
-pub use unpack::{UnpackedDatabase, unpack};
+pub use unpack::{Unpacked, UnpackedDatabase, unpack};
 pub use vault::{ByteStream, FileStream, Vault, VaultEntry, VaultSecrets};
 pub use writer::{FileSummary, Writer};

@@ -3,7 +3,7 @@
 mod archive;
 mod zip;
 
-use archive::{DatabaseChunk, Format, Limits};
+use archive::{Format, Limits};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -16,9 +16,17 @@ use tokio_util::io::StreamReader;
 
 pub(crate) type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
+pub enum Unpacked {
+    /// A database with at least `size` bytes begins. It replaces the data so far, which was a less suitable database.
+    Begin {
+        size: u64,
+    },
+    Data(Bytes),
+}
+
 pub struct UnpackedDatabase {
     /// The database's content. The stream ends without an error only if the whole archive is valid.
-    pub chunks: Chunks,
+    pub chunks: BoxStream<'static, io::Result<Unpacked>>,
     /// The minimum size according to the database's header. `None` if the upload is not an archive.
     pub size: Option<u64>,
 }
@@ -26,11 +34,14 @@ pub struct UnpackedDatabase {
 /// Reads `upload` up to the start of the database. Anything other than an archive passes through unchanged.
 ///
 /// Fails if reading `upload` fails, or if the archive is invalid, too large or has no database. The error message is
-/// meant for the user.
-pub async fn unpack(upload: Chunks) -> io::Result<UnpackedDatabase> {
+/// meant for the user. `database` selects one of several databases, from 1; without it, an ambiguous archive ends with
+/// an error that wraps a `Problem` with the readings.
+pub async fn unpack(upload: Chunks, database: Option<usize>) -> io::Result<UnpackedDatabase> {
     let (head, upload) = peek(upload, Format::HEAD_BYTES).await?;
     let format = Format::detect(&head)?;
-    let Some(format) = format else { return Ok(UnpackedDatabase { chunks: upload, size: None }) };
+    let Some(format) = format else {
+        return Ok(UnpackedDatabase { chunks: upload.map_ok(Unpacked::Data).boxed(), size: None });
+    };
 
     let (sender, mut receiver) = mpsc::channel(4);
     let source = BlockingUploadReader {
@@ -40,15 +51,20 @@ pub async fn unpack(upload: Chunks) -> io::Result<UnpackedDatabase> {
     };
     let thread = spawn_blocking(move || {
         let mut send = |output| sender.blocking_send(output).map_err(|_| io::ErrorKind::BrokenPipe.into());
-        archive::extract(format, BufReader::with_capacity(archive::CHUNK_BYTES, source), Limits::DEFAULT, &mut send)
+        archive::extract(
+            format,
+            BufReader::with_capacity(archive::CHUNK_BYTES, source),
+            Limits::DEFAULT,
+            database,
+            &mut send,
+        )
     });
     let finished = async move { thread.await.map_err(io::Error::other)? };
-    let Some(DatabaseChunk { bytes, size }) = receiver.recv().await else {
+    let Some(Unpacked::Begin { size }) = receiver.recv().await else {
         finished.await?;
         return Err(archive::no_database_error());
     };
-    let chunks =
-        stream::iter([bytes]).chain(stream::poll_fn(move |cx| receiver.poll_recv(cx).map(|next| Some(next?.bytes))));
+    let chunks = stream::poll_fn(move |cx| receiver.poll_recv(cx));
     let failure = stream::once(finished).filter_map(async |result| result.err().map(Err));
     Ok(UnpackedDatabase { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
 }
@@ -71,7 +87,7 @@ pub(crate) async fn peek(mut file: Chunks, length: usize) -> io::Result<(Bytes, 
 struct BlockingUploadReader {
     upload: StreamReader<stream::Fuse<Chunks>, Bytes>,
     runtime: Handle,
-    output: mpsc::Sender<DatabaseChunk>,
+    output: mpsc::Sender<Unpacked>,
 }
 
 impl Read for BlockingUploadReader {

@@ -24,6 +24,7 @@ pub mod operations;
 pub mod pki;
 pub mod plural;
 pub mod problem;
+pub mod reading;
 pub mod redaction;
 pub mod shell;
 pub mod time;

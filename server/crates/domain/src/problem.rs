@@ -1,6 +1,7 @@
 //! The error type that users and scripts receive. Its text says what failed and what to do. The cause chain is logged,
 //! never sent. `core::error` maps each layer's errors to this type.
 
+use crate::reading::Reading;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -71,11 +72,14 @@ pub struct Problem {
     /// Validation errors for individual fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldError>,
+    /// The possible readings of an ambiguous file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readings: Vec<Reading>,
 }
 
 impl Problem {
     pub fn new(kind: ProblemKind, title: impl Into<String>) -> Self {
-        Self { kind, title: title.into(), detail: String::new(), fields: Vec::new() }
+        Self { kind, title: title.into(), detail: String::new(), fields: Vec::new(), readings: Vec::new() }
     }
 
     /// Adds the suggested fix or further details.
@@ -87,19 +91,19 @@ impl Problem {
 
     /// Creates a validation error for one field.
     pub fn field(field: impl Into<String>, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self {
-            kind: ProblemKind::Invalid,
-            title: message.clone(),
-            detail: String::new(),
-            fields: vec![FieldError { field: field.into(), message }],
-        }
+        Self::invalid(vec![FieldError { field: field.into(), message: message.into() }])
+    }
+
+    /// Offers the readings of an ambiguous file.
+    #[must_use]
+    pub fn with_readings(self, readings: Vec<Reading>) -> Self {
+        Self { readings, ..self }
     }
 
     /// Creates a validation error for several fields. `fields` must not be empty.
     pub fn invalid(fields: Vec<FieldError>) -> Self {
         let title = fields.first().map_or_else(|| "Invalid input".to_owned(), |f| f.message.clone());
-        Self { kind: ProblemKind::Invalid, title, detail: String::new(), fields }
+        Self { fields, ..Self::new(ProblemKind::Invalid, title) }
     }
 
     /// The message for `field`, if there is one.

@@ -1,16 +1,17 @@
-//! Export and import files. No export format loses a byte. A reader never guesses silently, bounds its memory, and
-//! reports errors and warnings by line number without quoting the file.
+//! Export and import files. No export format loses a byte. A reader stops where a file has two plausible readings,
+//! bounds its memory, and reports errors and warnings by line number without quoting the file.
 
 mod assignments;
+mod cells;
 mod detect;
 mod entry;
 mod fields;
 mod input;
 mod json;
-mod padding;
 mod plain;
 mod read;
 mod table;
+mod text;
 mod tree;
 mod v2;
 mod write;
@@ -22,12 +23,11 @@ pub use write::{EtcdctlHeader, ExportError, KeyFileWriter};
 
 use quorate_domain::ids::LeaseId;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::Key;
+use quorate_domain::keys::{ImportSwitch, Key};
+use quorate_domain::reading::Reading;
 use quorate_etcd::Pair;
 use std::str::FromStr;
 use std::{fmt, io};
-
-const BACKSLASH_ADVICE: &str = "To keep backslashes, select Literal backslashes (API: literal_backslashes=true).";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFormat {
@@ -119,15 +119,27 @@ pub struct ImportError {
     pub line: Option<u64>,
     /// The cause and the remedy. Never quotes the file.
     pub message: String,
+    /// The readings that would get past the error.
+    pub readings: Vec<Reading>,
 }
 
 impl ImportError {
     fn at(line: u64, message: impl Into<String>) -> Self {
-        Self { line: Some(line), message: message.into() }
+        Self { line: Some(line), ..Self::file(message) }
     }
 
     fn file(message: impl Into<String>) -> Self {
-        Self { line: None, message: message.into() }
+        Self { line: None, message: message.into(), readings: Vec::new() }
+    }
+
+    fn offering(mut self, readings: impl IntoIterator<Item = Reading>) -> Self {
+        self.readings.extend(readings);
+        self
+    }
+
+    /// Offers to read the backslashes that caused the error as text.
+    fn offering_literal_backslashes(self) -> Self {
+        self.offering(ImportSwitch::LiteralBackslashes.reading(true))
     }
 }
 
@@ -142,7 +154,7 @@ impl fmt::Display for ImportError {
 
 impl From<io::Error> for ImportError {
     fn from(error: io::Error) -> Self {
-        Self::file(format!("Cannot read the file: {error}."))
+        error.downcast().unwrap_or_else(|error| Self::file(format!("Cannot read the file: {error}.")))
     }
 }
 

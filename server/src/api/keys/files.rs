@@ -80,7 +80,8 @@ pub struct FileKeyQuery {
 ///
 /// Stores a file for preview and import. The body is the file, optionally compressed with gzip: at most 512 MiB and ten
 /// million keys, or 64 MiB for YAML, JSON maps, `.env` and properties. `parsed` in the response has the format and any
-/// warnings. An unrecognized or invalid file is rejected with an error for the field `file`.
+/// warnings. An unrecognized or invalid file is rejected with an error for the field `file`. If the file is
+/// ambiguous, the error has `readings`: repeat the upload with the parameter of the intended reading.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/files", tag = "keys",
     params(("id" = ClusterId, Path), UploadQuery),
     request_body(content = [u8], content_type = "application/octet-stream"),

@@ -7,8 +7,9 @@ use quorate_testkit::json::ValueExt;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-async fn upload(fixture: &ClusterFixture, query: &[(&str, &str)], file: &str) -> (StatusCode, Value) {
-    send_json(fixture.cluster_request(Role::Operator, Method::POST, "/keys/files", query).body(file.to_owned())).await
+async fn upload(fixture: &ClusterFixture, query: &[(&str, &str)], file: impl AsRef<[u8]>) -> (StatusCode, Value) {
+    send_json(fixture.cluster_request(Role::Operator, Method::POST, "/keys/files", query).body(file.as_ref().to_vec()))
+        .await
 }
 
 fn import_params(fixture: &ClusterFixture, file: &Value) -> Value {
@@ -16,13 +17,32 @@ fn import_params(fixture: &ClusterFixture, file: &Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_ambiguous_file_is_stored_only_after_a_reading_is_selected() {
+    let fixture = ClusterFixture::new(1).await;
+    let cases: [(&[u8], &str, &str, &str); 3] = [
+        (b"key;value\r\n/a;\xcf\xf0\xe8\xe2\xe5\xf2\r\n", "windows-1251", "/a", "Привет"),
+        (b"/a\n\n/b\n\n", "true", "/a", ""),
+        (br#"DIR="C:\new\reports""#, "true", "DIR", r"C:\new\reports"),
+    ];
+    for (file, value, key, expected) in cases {
+        let stored = async || fixture.admin.get(&format!("/clusters/{}/keys/files", fixture.cluster)).await;
+        let before = stored().await;
+        let (status, problem) = upload(&fixture, &[], file).await;
+        assert_eq!((status, stored().await), (StatusCode::UNPROCESSABLE_ENTITY, before), "{problem}");
+        let reading = problem["readings"].items().find(|reading| reading["value"] == value).expect("a reading");
+        let (_, file) = upload(&fixture, &[(reading["parameter"].expect_str(), value)], file).await;
+        fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
+        assert_eq!(fixture.value_bytes(key).await, expected.as_bytes());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn key_file_warnings_appear_in_the_upload_response_the_preview_and_the_import_plan() {
     let fixture = ClusterFixture::new(1).await;
-    let encoded = r#"{"key": "L2FwcC9ob3N0", "value": "ZGIx"}"#;
-    let (_, file) = upload(&fixture, &[], encoded).await;
+    let (_, file) = upload(&fixture, &[], r#"{"key": "/a", "value": "1", "note": "x"}"#).await;
     let parsed = &file["parsed"];
     assert_eq!((&parsed["format"], &parsed["detected"]), (&json!("ndjson"), &json!(true)), "{file}");
-    assert_eq!(parsed["warnings"][0]["kind"], "base64");
+    assert_eq!(parsed["warnings"][0]["kind"], "ignored");
     let path = format!("/keys/files/{}/preview", file["id"].as_str().unwrap());
     assert_eq!(&fixture.post(&path, json!({"mode": "skip"})).await.1["parsed"], parsed);
     assert_eq!(
@@ -30,6 +50,7 @@ async fn key_file_warnings_appear_in_the_upload_response_the_preview_and_the_imp
         parsed["warnings"][0]["message"]
     );
 
+    let encoded = r#"{"key": "L2FwcC9ob3N0", "value": "ZGIx"}"#;
     let (_, file) = upload(&fixture, &[("format", "ndjson"), ("decode", "base64")], encoded).await;
     assert_eq!((&file["parsed"]["detected"], &file["parsed"]["warnings"]), (&json!(false), &json!([])), "{file}");
     fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
@@ -46,7 +67,7 @@ async fn key_file_warnings_appear_in_the_upload_response_the_preview_and_the_imp
 async fn a_password_in_a_file_never_reaches_the_audit_log() {
     let fixture = ClusterFixture::new(1).await;
     let env = "DB_PASSWORD=hunter2\nDB_PORT=5432\n";
-    let wrong_format_query = [("format", "etcdctl-simple")];
+    let wrong_format_query = [("format", "etcdctl-simple"), ("line_pairs", "true")];
     for query in [&[][..], &wrong_format_query] {
         let (_, file) = upload(&fixture, query, env).await;
         fixture.admin.run("import_keys", import_params(&fixture, &file)).await;

@@ -1,12 +1,17 @@
-//! Finds the one database in an archive, and limits how much is decompressed.
+//! Finds the database in an archive, and limits how much is decompressed. Of several databases, the only one with
+//! etcd's checksum is the snapshot; the others are copies of a data directory.
 
-use super::zip;
-use bytes::Bytes;
+use super::{Unpacked, zip};
+use crate::checksums::has_etcd_checksum;
 use flate2::bufread::MultiGzDecoder;
 use quorate_bolt as bolt;
+use quorate_domain::Problem;
+use quorate_domain::reading::Reading;
 use std::io::{self, BufRead, Read};
 
 pub(super) const CHUNK_BYTES: usize = 256 * 1024;
+const MAX_DATABASES: usize = 50;
+const MAX_NAME_BYTES: usize = 200;
 
 #[derive(Clone, Copy)]
 pub(super) enum Format {
@@ -34,6 +39,7 @@ impl Format {
 
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
+    /// The total size of all databases.
     pub(super) database: u64,
     /// The bytes allowed beyond the size in the database's header. bbolt preallocates about 16 MiB.
     pub(super) max_padding_bytes: u64,
@@ -46,10 +52,9 @@ impl Limits {
         Self { database: 64 << 30, max_padding_bytes: 128 << 20, max_other_file_bytes: 1 << 30 };
 }
 
-/// A chunk of the database, with the database's size according to its header.
-pub(super) struct DatabaseChunk {
-    pub(super) bytes: Bytes,
-    pub(super) size: u64,
+struct Database {
+    name: String,
+    has_checksum: bool,
 }
 
 /// Sends the database to `send`, and reads `source` to its end to verify the checksums.
@@ -57,13 +62,15 @@ pub(super) fn extract(
     format: Format,
     mut source: impl BufRead,
     limits: Limits,
-    send: &mut dyn FnMut(DatabaseChunk) -> io::Result<()>,
+    selected: Option<usize>,
+    send: &mut dyn FnMut(Unpacked) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut extractor = Extractor { limits, send, found_database: false, skipped_bytes: 0 };
+    let mut extractor =
+        Extractor { limits, send, selected, databases: Vec::new(), database_bytes: 0, skipped_bytes: 0 };
     match format {
         Format::Tar => extractor.tar(source),
         Format::Zip => {
-            zip::for_each_file(&mut source, |file| extractor.file(file))?;
+            zip::for_each_file(&mut source, |name, file| extractor.file(name, file))?;
             extractor.skip_file(source)
         }
         Format::Gzip => {
@@ -71,17 +78,20 @@ pub(super) fn extract(
             let head = read_up_to(&mut content, bolt::HEAD_BYTES)?;
             match Format::detect(&head) {
                 Ok(Some(Format::Tar)) => extractor.tar(head.as_slice().chain(content)),
-                _ if bolt::min_file_size(&head).is_some() => extractor.file(&mut head.as_slice().chain(content)),
+                _ if bolt::min_file_size(&head).is_some() => extractor.file(b"", &mut head.as_slice().chain(content)),
                 _ => Err(no_database_error()),
             }
         }
-    }
+    }?;
+    extractor.finish()
 }
 
 struct Extractor<'a> {
     limits: Limits,
-    send: &'a mut dyn FnMut(DatabaseChunk) -> io::Result<()>,
-    found_database: bool,
+    send: &'a mut dyn FnMut(Unpacked) -> io::Result<()>,
+    selected: Option<usize>,
+    databases: Vec<Database>,
+    database_bytes: u64,
     skipped_bytes: u64,
 }
 
@@ -92,20 +102,35 @@ impl Extractor<'_> {
         // memory.
         for entry in archive.entries()?.raw(true) {
             self.skipped_bytes += 512;
-            self.file(&mut entry?)?;
+            let mut entry = entry?;
+            let name = entry.header().path_bytes().into_owned();
+            self.file(&name, &mut entry)?;
         }
         self.skip_file(archive.into_inner())
     }
 
-    fn file(&mut self, content: &mut dyn Read) -> io::Result<()> {
+    fn file(&mut self, name: &[u8], content: &mut dyn Read) -> io::Result<()> {
         let mut chunk = read_up_to(content, bolt::HEAD_BYTES)?;
         let Some(size) = bolt::min_file_size(&chunk) else { return self.skip_file(chunk.as_slice().chain(content)) };
-        if std::mem::replace(&mut self.found_database, true) {
-            return Err(invalid("the archive contains more than one database; upload them one at a time"));
+        if self.databases.len() == MAX_DATABASES {
+            return Err(invalid(format!(
+                "the archive has more than {MAX_DATABASES} databases; upload only the snapshot"
+            )));
         }
-        if size > self.limits.database {
-            let limit = self.limits.database >> 30;
-            return Err(invalid(format!("the database has {size} bytes, and the limit for archives is {limit} GiB")));
+        self.database_bytes = self.database_bytes.saturating_add(size);
+        if self.database_bytes > self.limits.database {
+            let (bytes, limit) = (self.database_bytes, self.limits.database >> 30);
+            return Err(invalid(format!(
+                "the databases have {bytes} bytes, and the limit for archives is {limit} GiB"
+            )));
+        }
+        // The checksum is at the end, so each database is sent until one turns out to have it.
+        let is_wanted = match self.selected {
+            Some(number) => number == self.databases.len() + 1,
+            None => !self.databases.iter().any(|database| database.has_checksum),
+        };
+        if is_wanted {
+            (self.send)(Unpacked::Begin { size })?;
         }
         let mut total = 0;
         while !chunk.is_empty() {
@@ -115,10 +140,30 @@ impl Extractor<'_> {
                     "the database expands far beyond the {size} bytes in its header; upload it uncompressed"
                 )));
             }
-            (self.send)(DatabaseChunk { bytes: chunk.into(), size })?;
+            if is_wanted {
+                (self.send)(Unpacked::Data(chunk.into()))?;
+            }
             chunk = read_up_to(content, CHUNK_BYTES)?;
         }
+        let name = String::from_utf8_lossy(&name[..name.len().min(MAX_NAME_BYTES)]).into_owned();
+        self.databases.push(Database { name, has_checksum: has_etcd_checksum(total) });
         Ok(())
+    }
+
+    /// Fails unless the database that was sent last is the right one.
+    fn finish(self) -> io::Result<()> {
+        let (count, snapshots) = (self.databases.len(), self.databases.iter().filter(|db| db.has_checksum).count());
+        let cause = match self.selected {
+            _ if count == 0 => return Err(no_database_error()),
+            Some(number) if !(1..=count).contains(&number) => format!("The archive has no database number {number}."),
+            None if count > 1 && snapshots != 1 => "The archive contains more than one database.".to_owned(),
+            _ => return Ok(()),
+        };
+        let readings = self.databases.into_iter().zip(1..).map(|(Database { name, has_checksum }, number)| {
+            let note = if has_checksum { "" } else { " (no checksum)" };
+            Reading::new("database", number, format!("{number}. {name}{note}"))
+        });
+        Err(io::Error::other(Problem::field("file", cause).with_readings(readings.collect())))
     }
 
     fn skip_file(&mut self, content: impl Read) -> io::Result<()> {

@@ -16,10 +16,11 @@ const FLAG_DESCRIPTOR: u16 = 1 << 3;
 const METHOD_STORED: u16 = 0;
 const METHOD_DEFLATED: u16 = 8;
 
-/// Calls `visit`, which must read to the end, with the content of each file. Stops at the central directory.
+/// Calls `visit`, which must read to the end, with the name and content of each file. Stops at the central
+/// directory.
 pub(super) fn for_each_file(
     source: &mut impl BufRead,
-    mut visit: impl FnMut(&mut dyn Read) -> io::Result<()>,
+    mut visit: impl FnMut(&[u8], &mut dyn Read) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut signature = read_u32_le(source)?;
     while signature == LOCAL_FILE_SIGNATURE {
@@ -27,7 +28,7 @@ pub(super) fn for_each_file(
             (read_u16_le(source)?, read_u16_le(source)?, read_u16_le(source)?, read_u32_le(source)?);
         let (mut crc, _compressed_size, size) = (read_u32_le(source)?, read_u32_le(source)?, read_u32_le(source)?);
         let (name_length, extra_length) = (read_u16_le(source)?, read_u16_le(source)?);
-        read_up_to(source, name_length.into())?;
+        let name = read_up_to(source, name_length.into())?;
         let extra = read_up_to(source, extra_length.into())?;
         let content: Box<dyn Read + '_> = match method {
             _ if flags & FLAG_ENCRYPTED != 0 => return Err(invalid("the zip file is encrypted; extract it first")),
@@ -41,7 +42,7 @@ pub(super) fn for_each_file(
             }
         };
         let mut content = CrcReader::new(content);
-        visit(&mut content)?;
+        visit(&name, &mut content)?;
         let actual_crc = content.crc().sum();
         drop(content);
         if flags & FLAG_DESCRIPTOR == 0 {

@@ -37,7 +37,7 @@ const MAX_NAME_CHARS: usize = 120;
 impl Keys {
     /// Parses an upload and stores its records for the permit's cluster.
     ///
-    /// Fails with `Invalid` at `file` for an invalid line, and with `Conflict` if the cluster's files would exceed
+    /// Fails with `Invalid` at `file` for an invalid line or an ambiguous file, and with `Conflict` if the cluster's files would exceed
     /// their size limit.
     pub async fn store_key_file<B: AsRef<[u8]>, E: std::fmt::Display>(
         &self,
@@ -259,7 +259,7 @@ fn parse_upload(
             None => Ok(()),
         }
     });
-    let parsed = Some(report.map_err(|error| file_problem(error.to_string()))?);
+    let parsed = Some(report.map_err(|error| file_problem(error.to_string()).with_readings(error.readings))?);
     if let Some(part) = writer.take_last_part() {
         let _ = parts.blocking_send(part);
     }

@@ -11,7 +11,7 @@ use crate::permit::{Permit, act, scope_of};
 use quorate_domain::backups::snapshots::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase, Snapshot};
 use quorate_domain::ids::SnapshotId;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{ImportFormat, KeyFile};
+use quorate_domain::keys::{ImportOptions, KeyFile};
 use quorate_domain::{Action, ClusterId, ClusterVisibility, Problem, ProblemKind, Scope, Timestamp};
 use quorate_temp_etcd::TempEtcd;
 use std::collections::BTreeMap;
@@ -309,7 +309,7 @@ impl Keys {
             reveal: Some(true),
         };
         let export = self.export_keys(from, &query).await?;
-        self.store_key_file(to, &format!("{name} {}", request.prefix), ImportFormat::Ndjson.into(), export.parts).await
+        self.store_key_file(to, &format!("{name} {}", request.prefix), ImportOptions::own_export(), export.parts).await
     }
 
     fn check_snapshot_access(&self, permit: &Permit<act::ReadSnapshots>, id: &ClusterId) -> Result<(), CoreError> {

@@ -39,7 +39,7 @@ async fn upload_bytes(
     name: &str,
 ) -> Result<Snapshot, Problem> {
     let cluster = (name == "orders").then(|| fixture.id.clone());
-    let upload_request = NewUpload { cluster, vault: None, name: name.into(), bytes: declared_size };
+    let upload_request = NewUpload { cluster, vault: None, name: name.into(), bytes: declared_size, database: None };
     fixture.upload_in_chunks(upload_request, bytes, 60_000).await
 }
 
@@ -67,6 +67,30 @@ async fn ranged_download_matches_the_stored_file_and_is_audited_once() {
         1,
         "a continued download is not audited again"
     );
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn archive_with_a_backup_directory_stores_the_snapshot_and_two_snapshots_need_a_choice() {
+    let fixture = Fixture::with_data(1, 1).await;
+    let row = fixture.take_snapshot().await;
+    let (snapshot, directory) = (fixture.contents(&row), tempfile::tempdir().unwrap());
+    std::fs::create_dir_all(directory.path().join("member/snap")).unwrap();
+    let database = &snapshot[..snapshot.len() - 32];
+    for (name, content) in [("member/snap/db", database), ("snapshot.db", &snapshot[..]), ("old.db", &snapshot[..])] {
+        std::fs::write(directory.path().join(name), content).unwrap();
+    }
+    let upload = async |names: [&str; 2], database| {
+        let tar = std::process::Command::new("tar").current_dir(directory.path()).arg("-czf-").args(names).output();
+        fixture.upload_in_chunks(NewUpload { database, ..NewUpload::default() }, &tar.unwrap().stdout, 60_000).await
+    };
+    let stored = upload(["member", "snapshot.db"], None).await.unwrap();
+    assert!(stored.etcd_checksum_valid == Some(true) && fixture.contents(&stored) == snapshot);
+
+    let before = stored_files(&fixture);
+    let problem = upload(["old.db", "snapshot.db"], None).await.unwrap_err();
+    assert_eq!((problem.readings[1].label.as_str(), stored_files(&fixture)), ("2. snapshot.db", before));
+    assert_eq!(upload(["old.db", "snapshot.db"], Some(2)).await.unwrap().sha256, row.sha256);
     fixture.console.stop().await;
 }
 

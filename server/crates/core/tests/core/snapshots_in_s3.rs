@@ -50,8 +50,13 @@ async fn upload_bytes(
     bytes: &[u8],
     declared_size: Option<u64>,
 ) -> Result<Snapshot, Problem> {
-    let upload_request =
-        NewUpload { cluster: None, vault: Some(vault.id.clone()), name: "old".into(), bytes: declared_size };
+    let upload_request = NewUpload {
+        cluster: None,
+        vault: Some(vault.id.clone()),
+        name: "old".into(),
+        bytes: declared_size,
+        database: None,
+    };
     fixture.upload_in_chunks(upload_request, bytes, 60_000).await
 }
 

@@ -1,7 +1,11 @@
-//! Parses a pasted list of hosts: plain lines, `/etc/hosts`, a table, an Ansible inventory or an `ssh_config` file.
+//! Parses a pasted list of hosts: plain lines, `ssh` commands, `/etc/hosts`, a table, an Ansible inventory or an
+//! `ssh_config` file.
+//!
 //! Inventories contain passwords, so their variables never become labels and errors never repeat their values.
 
+mod address_column;
 mod inventory;
+mod ssh_command;
 mod ssh_config;
 mod table;
 mod yaml;
@@ -9,6 +13,7 @@ mod yaml;
 use crate::clusters::fleet::normalize_labels;
 use crate::hosts::NewHost;
 use crate::names::{SshTarget, check_login_name, check_name, url_host};
+use crate::reading::Reading;
 use inventory::Inventory;
 use std::net::IpAddr;
 use table::Table;
@@ -24,13 +29,21 @@ pub struct HostList {
     pub skipped: Vec<(usize, String)>,
     /// Names of the variables and options that were not used.
     pub ignored: Vec<String>,
+    /// The first ambiguity, with its possible readings. `errors` has it too.
+    pub question: Option<(String, Vec<Reading>)>,
+    selected: Vec<Reading>,
 }
 
 impl HostList {
     /// Parses `text`. A line with an error does not affect the other lines.
     pub fn parse(text: &str) -> Self {
+        Self::parse_with(text, &[])
+    }
+
+    /// Parses `text` with the readings that the user selected for earlier questions.
+    pub fn parse_with(text: &str, selected: &[Reading]) -> Self {
         let text = strip_paste_artifacts(text);
-        let (mut list, inventory) = (Self::default(), Inventory::new(&text));
+        let (mut list, inventory) = (Self { selected: selected.to_vec(), ..Self::default() }, Inventory::new(&text));
         if yaml::is_inventory(&text) {
             yaml::read(&text, &mut list);
         } else if inventory.has_groups() {
@@ -54,7 +67,9 @@ impl HostList {
             if line.is_empty() || line.starts_with(['#', ';']) {
                 continue;
             }
-            let parsed = if inventory.accepts(line) {
+            let parsed = if let Some(arguments) = ssh_command::arguments(line) {
+                ssh_command::read(arguments, self).map(|host| self.hosts.push((number, host)))
+            } else if inventory.accepts(line) {
                 inventory.read(number, line)
             } else if is_table && looks_like_table_row(line) {
                 Err("The line looks like a table row. Add a header such as name,address,user, or put each host on its \
@@ -73,8 +88,9 @@ impl HostList {
         let line = line.split('#').next().unwrap_or_default();
         let line = line.split(',').map(str::trim).collect::<Vec<_>>().join(",");
         let mut words = line.split_whitespace();
-        let targets: Vec<&str> = words.next().unwrap_or_default().split(',').filter(|t| !t.is_empty()).collect();
-        let (mut labels, mut names) = (Vec::new(), Vec::new());
+        let first_word = words.next().unwrap_or_default();
+        let targets: Vec<&str> = first_word.split(',').filter(|t| !t.is_empty()).collect();
+        let (mut labels, mut names) = (Vec::<String>::new(), Vec::new());
         for word in words {
             match word.split_once('=') {
                 Some((key, _)) if key.to_ascii_lowercase().contains("passw") => self.ignore(key),
@@ -94,14 +110,36 @@ impl HostList {
                 names.truncate(1);
             }
         }
+        if targets.len() > 1 && looks_like_table_row(&line) {
+            let cause =
+                "The line may be several hosts, or a table row. For a table, add a header such as name,address,user";
+            self.ask(number, cause, vec![Reading::new("commas", "hosts", "Read as several hosts")])?;
+        }
+        let mut targets: Vec<String> = targets.into_iter().map(str::to_owned).collect();
+        if let ([target], [second, ..]) = (&targets[..], &names[..]) {
+            let (target, second) = (target.clone(), *second);
+            match self.second_word(number, &target, &names)?.as_str() {
+                "host" => targets.extend(names.drain(..).map(str::to_owned)),
+                "address" => (targets[0], names[0]) = (second.to_owned(), first_word),
+                "port" => targets[0] = new_host(&target, "", names.remove(0), "")?.target,
+                _ => {}
+            }
+        }
+        let setting = |name: &str| labels.iter().find_map(|label| label.strip_prefix(name)).unwrap_or_default();
+        let (user, port) = (setting("user="), setting("port="));
+        if !user.is_empty() || !port.is_empty() {
+            let readings = [("ssh", "Use them for SSH"), ("labels", "Keep them as labels")];
+            let readings = readings.map(|(value, label)| Reading::new("settings", value, label));
+            if self.ask(number, "user= and port= may be SSH settings or labels", readings.into())? == "ssh" {
+                for target in &mut targets {
+                    *target = new_host(target, user, port, "")?.target;
+                }
+                labels.retain(|label| !label.starts_with("user=") && !label.starts_with("port="));
+            }
+        }
         let parsed = targets.iter().map(|target| SshTarget::parse(target)).collect::<Result<Vec<_>, _>>()?;
         let name = match (parsed.as_slice(), names.as_slice()) {
             (_, []) => "",
-            ([target], [name, ..]) if looks_like_host(name, &target.address) => {
-                return Err("Is the second word another host or a name? Separate hosts with commas, or choose a name \
-                            that does not look like an address"
-                    .into());
-            }
             ([_], [name]) => check_name(name).map(|()| *name)?,
             ([_], _) => {
                 return Err("Enter an SSH target, optionally followed by one name and labels such as env=prod".into());
@@ -110,11 +148,43 @@ impl HostList {
         };
         let labels = normalize_labels(&labels)?;
         for target in targets {
-            let host =
-                NewHost { target: target.into(), name: name.into(), labels: labels.clone(), ..NewHost::default() };
+            let host = NewHost { target, name: name.into(), labels: labels.clone(), ..NewHost::default() };
             self.hosts.push((number, host));
         }
         Ok(())
+    }
+
+    /// Whether the first of `words`, which follow `target`, is a `name`, another `host`, the `address` or the `port`.
+    fn second_word(&mut self, number: usize, target: &str, words: &[&str]) -> Result<String, String> {
+        let (address, word) = (SshTarget::parse(target)?.address, words[0]);
+        let reading = |value, label| Reading::new("second_word", value, label);
+        let is_port = word.parse::<u16>().is_ok();
+        let (cause, mut readings) = if is_port {
+            ("Is the second word a port or a name?", vec![reading("port", "Read as a port")])
+        } else if looks_like_host(word, &address) {
+            ("Is the second word another host or a name?", vec![reading("host", "Read as another host")])
+        } else {
+            return Ok("name".to_owned());
+        };
+        if words.len() == 1 && !is_port && check_name(target).is_ok() && target.parse::<IpAddr>().is_err() {
+            readings.push(reading("address", "Read as a name, then an address"));
+        }
+        if words.len() == 1 && check_name(word).is_ok() {
+            readings.push(reading("name", "Read as an address, then a name"));
+        }
+        // Lines of different shapes offer different readings, so each shape has its own answer.
+        let shape: String = readings.iter().map(|reading| format!("_{}", reading.value)).collect();
+        readings.iter_mut().for_each(|reading| reading.parameter.push_str(&shape));
+        self.ask(number, cause, readings)
+    }
+
+    /// Returns the value of the reading that the user selected, or else records the question and fails with `cause`.
+    fn ask(&mut self, line: usize, cause: &str, readings: Vec<Reading>) -> Result<String, String> {
+        if let Some(reading) = readings.iter().find(|reading| self.selected.contains(reading)) {
+            return Ok(reading.value.clone());
+        }
+        self.question.get_or_insert_with(|| (format!("Line {line}: {cause}"), readings));
+        Err(cause.to_owned())
     }
 
     /// Why a line of `/etc/hosts` adds no host.
@@ -192,7 +262,11 @@ fn looks_like_table_row(line: &str) -> bool {
 /// `10.0.0.1 db1.example.net`, the second word is a name, as in `/etc/hosts`.
 fn looks_like_host(word: &str, address: &str) -> bool {
     let same_domain = word.split_once('.').zip(address.split_once('.')).is_some_and(|(a, b)| a.1 == b.1);
-    word != address && (same_domain || word.contains(['@', ':']) || word.parse::<IpAddr>().is_ok())
+    let stems = [word, address].map(|name| {
+        name.strip_suffix(|c: char| c.is_ascii_digit()).map(|name| name.trim_end_matches(|c: char| c.is_ascii_digit()))
+    });
+    let same_series = stems[0].is_some() && stems[0] == stems[1];
+    word != address && (same_domain || same_series || word.contains(['@', ':']) || word.parse::<IpAddr>().is_ok())
 }
 
 #[cfg(test)]

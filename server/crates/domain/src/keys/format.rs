@@ -1,6 +1,8 @@
 //! Formats and options of an import file, and the report on how an uploaded file was parsed.
 
+use crate::reading::Reading;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The format of an import file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +82,10 @@ impl ImportFormat {
             Self::Properties => "Java properties",
         }
     }
+
+    pub fn reading(self) -> Reading {
+        Reading::new("format", self.as_str(), format!("Read as {}", self.label()))
+    }
 }
 
 /// An encoding to remove from the keys and values of an import file.
@@ -93,11 +99,13 @@ pub enum ImportDecoding {
     Base64Values,
     /// Keys and values are hexadecimal, with or without `\x` before each byte.
     Hex,
+    /// Keys and values are not encoded, even if they look encoded.
+    None,
 }
 
 impl ImportDecoding {
     /// All decodings, in menu order.
-    pub const ALL: [Self; 3] = [Self::Base64, Self::Base64Values, Self::Hex];
+    pub const ALL: [Self; 4] = [Self::None, Self::Base64, Self::Base64Values, Self::Hex];
 
     /// The name in the API.
     pub fn as_str(self) -> &'static str {
@@ -105,6 +113,7 @@ impl ImportDecoding {
             Self::Base64 => "base64",
             Self::Base64Values => "base64-values",
             Self::Hex => "hex",
+            Self::None => "none",
         }
     }
 
@@ -114,19 +123,74 @@ impl ImportDecoding {
             Self::Base64 => "Base64 keys and values",
             Self::Base64Values => "Base64 values",
             Self::Hex => "Hex keys and values",
+            Self::None => "Nothing",
         }
     }
 }
 
+/// A question that an import file can raise. Each is a Boolean upload parameter without a default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ImportSwitch {
+    LiteralBackslashes,
+    LiteralQuotes,
+    LiteralMarkup,
+    Header,
+    Comments,
+    TrimSpaces,
+    Flatten,
+    ExpiringKeys,
+    LinePairs,
+    EmptyValues,
+    Partial,
+}
+
+impl ImportSwitch {
+    /// The parameter, and the labels of `true` and `false`. A confirmation has no reading for `false`.
+    fn row(self) -> (&'static str, &'static str, Option<&'static str>) {
+        match self {
+            Self::LiteralBackslashes => ("literal_backslashes", "Keep the backslashes", Some("Read escape sequences")),
+            Self::LiteralQuotes => ("literal_quotes", "Keep the quotes as text", Some("Remove the quoting")),
+            Self::LiteralMarkup => ("literal_markup", "Keep the markup as text", Some("Remove the markup")),
+            Self::Header => ("header", "Skip the header", Some("Import every row")),
+            Self::Comments => ("comments", "Skip rows with # as comments", Some("Import rows with # as keys")),
+            Self::TrimSpaces => ("trim_spaces", "Remove the spaces", Some("Keep the spaces")),
+            Self::Flatten => ("flatten", "Create one key per item", Some("Store one JSON value")),
+            Self::ExpiringKeys => ("expiring_keys", "Import them without a TTL", Some("Skip keys with a TTL")),
+            Self::LinePairs => ("line_pairs", "Read alternating keys and values", None),
+            Self::EmptyValues => ("empty_values", "Import empty values", None),
+            Self::Partial => ("partial", "Import only the keys in the file", None),
+        }
+    }
+
+    pub fn reading(self, answer: bool) -> Option<Reading> {
+        let (parameter, if_true, if_false) = self.row();
+        Some(Reading::new(parameter, answer, if answer { if_true } else { if_false? }))
+    }
+}
+
 /// The user's choices for parsing an import file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ImportOptions {
     /// The format; detected if absent.
     pub format: Option<ImportFormat>,
     /// The encoding to remove.
     pub decode: Option<ImportDecoding>,
-    /// A backslash is an ordinary character and does not begin an escape sequence.
-    pub literal_backslashes: bool,
+    /// The character encoding of a file without a byte order mark; UTF-8 if absent.
+    pub encoding: Option<String>,
+    pub switches: BTreeMap<ImportSwitch, bool>,
+}
+
+impl ImportOptions {
+    /// The options for an NDJSON export that the console has just written, which has only one reading.
+    pub fn own_export() -> Self {
+        Self { decode: Some(ImportDecoding::None), ..ImportFormat::Ndjson.into() }.with(ImportSwitch::EmptyValues, true)
+    }
+
+    #[must_use]
+    pub fn with(mut self, switch: ImportSwitch, answer: bool) -> Self {
+        self.switches.insert(switch, answer);
+        self
+    }
 }
 
 impl From<ImportFormat> for ImportOptions {
@@ -147,7 +211,10 @@ pub struct ParseReport {
     pub decode: Option<ImportDecoding>,
     /// Backslashes were read as ordinary characters.
     pub literal_backslashes: bool,
-    /// Reasons why the file may not have been parsed as intended.
+    /// The character encoding that the file was converted from, unless it was UTF-8.
+    #[serde(default)]
+    pub encoding: Option<String>,
+    /// Parts of the file that were skipped, and values that etcd may refuse.
     pub warnings: Vec<ParseWarning>,
 }
 
@@ -157,7 +224,8 @@ impl ParseReport {
         let origin = if self.detected { "detected" } else { "selected" };
         let decode = self.decode.map(|decode| format!(" · {}", decode.label())).unwrap_or_default();
         let backslashes = if self.literal_backslashes { " · Literal backslashes" } else { "" };
-        format!("Format: {} ({origin}){decode}{backslashes}", self.format.label())
+        let encoding = self.encoding.as_ref().map(|encoding| format!(" · {encoding}")).unwrap_or_default();
+        format!("Format: {} ({origin}){encoding}{decode}{backslashes}", self.format.label())
     }
 }
 
@@ -171,7 +239,8 @@ pub struct ParseWarning {
     pub message: String,
 }
 
-/// The cause of a warning.
+/// The cause of a warning. An upload reports only `ignored` and `large_value`. The other causes occur in files that
+/// were stored before version 0.8.0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]

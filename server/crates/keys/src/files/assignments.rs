@@ -1,9 +1,12 @@
 //! Reads `.env` and Java properties files. Variables are never expanded: the usual libraries would substitute the
 //! console's own environment.
 
+use super::ImportError;
 use super::read::RecordSink;
-use super::{BACKSLASH_ADVICE, ImportError};
-use quorate_domain::keys::ParseWarningKind;
+use quorate_domain::keys::{ImportFormat, ImportSwitch};
+
+const BACKSLASH_CAUSE: &str =
+    "a backslash may begin an escape sequence, or be part of the value, as in a Windows path.";
 
 /// Numbers the lines of a text with LF, CRLF or CR line ends.
 fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
@@ -11,7 +14,8 @@ fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
 }
 
 pub(super) fn parse_env(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
-    let mut lines = lines(text);
+    let resolves_escapes = !sink.report.literal_backslashes;
+    let mut lines = lines(text).peekable();
     while let Some((number, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
@@ -23,46 +27,89 @@ pub(super) fn parse_env(text: &str, sink: &mut RecordSink<'_>) -> Result<(), Imp
             .filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace))
             .ok_or_else(|| ImportError::at(number, "expected NAME=value. Quote values that span several lines."))?;
         let start = rest.trim_start();
-        let resolves_escapes = !sink.report.literal_backslashes;
         let value = if start.starts_with(['"', '\'']) || (resolves_escapes && start.starts_with("\\''")) {
             let text = std::iter::once(start).chain(lines.by_ref().map(|(_, line)| line));
-            let (value, has_unusual_escapes) =
-                read_quoted_value(text, resolves_escapes).map_err(|reason| ImportError::at(number, reason))?;
-            if has_unusual_escapes {
-                warn_about_backslash(number, sink);
+            let (value, escaped_text) = read_quoted_value(text, resolves_escapes).map_err(|reason| {
+                let error = ImportError::at(number, reason);
+                if resolves_escapes && start.contains("\\\"") { error.offering_literal_backslashes() } else { error }
+            })?;
+            // Unknown escape sequences are kept, so without a known one both readings give the same value.
+            let readings_differ = escapes(&escaped_text).any(|(c, _)| "nrt\"\\$\n".contains(c));
+            if readings_differ && may_be_path(&escaped_text) {
+                sink.ask(ImportSwitch::LiteralBackslashes, Some(number), BACKSLASH_CAUSE)?;
             }
             value
         } else {
-            let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
-            let value = rest[..comment.unwrap_or(rest.len())].trim();
-            if value.ends_with('\\') && resolves_escapes {
-                let message = "a trailing backslash was kept. If the value continues on the next line, put the \
-                               value in double quotes.";
-                sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
-            } else if value.contains("\\ ")
-                || value.contains("\\'")
-                || (value.ends_with(['"', '\'']) && !value.contains(' '))
+            let mut value = without_comment(rest).trim().to_owned();
+            let cause = "a trailing backslash may continue the value on the next line, or be part of the value.";
+            while value.ends_with('\\')
+                && lines.peek().is_some_and(|(_, next)| !next.trim().is_empty())
+                && !sink.ask(ImportSwitch::LiteralBackslashes, Some(number), cause)?
             {
-                let message =
-                    "quotes and backslashes in an unquoted value were kept, although a shell would remove them.";
-                sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
+                value.pop();
+                value.extend(lines.next().map(|(_, next)| without_comment(next).trim_end()));
             }
-            value.to_owned()
+            let has_escapes = resolves_escapes && (value.contains("\\ ") || value.contains("\\'"));
+            let is_quoted = has_escapes || (value.ends_with(['"', '\'']) && !value.contains(' '));
+            let cause = "a shell would remove the quotes or backslashes in this value, but other programs keep them.";
+            match is_quoted.then(|| read_quoted_value(std::iter::once(value.as_str()), resolves_escapes)) {
+                Some(Ok((word, _))) if !sink.ask(ImportSwitch::LiteralQuotes, Some(number), cause)? => word,
+                _ => value,
+            }
         };
         sink.pair(number, name, value)?;
     }
     Ok(())
 }
 
-/// Reads a value of adjacent quoted, escaped and plain pieces, as a shell does. Also returns whether the value has
-/// unusual escapes, as a Windows path does.
+fn without_comment(text: &str) -> &str {
+    &text[..[" #", "\t#"].iter().filter_map(|start| text.find(start)).min().unwrap_or(text.len())]
+}
+
+/// The character after each backslash, with the text that follows that character.
+fn escapes(mut text: &str) -> impl Iterator<Item = (char, &str)> {
+    std::iter::from_fn(move || {
+        let mut chars = text.split_once('\\')?.1.chars();
+        let escaped = chars.next()?;
+        text = chars.as_str();
+        Some((escaped, text))
+    })
+}
+
+/// Whether the backslashes in `text` may be separators, as in `C:\new` or `CORP\nina`. A `\n` that ends the text,
+/// precedes a capitalized word or stands between phrases is a line break.
+fn may_be_path(text: &str) -> bool {
+    let has_drive = text.match_indices(":\\").any(|(at, _)| {
+        let word = text[..at].rsplit(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+        word.len() == 1 && word.starts_with(|c: char| c.is_ascii_alphabetic()) && !text[at + 2..].starts_with('\\')
+    });
+    let is_line_break = |rest: &str| {
+        let mut next = rest.chars();
+        match next.next() {
+            None | Some(' ' | '-' | '"') => true,
+            Some('\\') => next.next() == Some('n'),
+            Some(c) if c.is_uppercase() && next.next().is_some_and(char::is_lowercase) => true,
+            Some(_) => rest.contains(' ') && text[..text.len() - rest.len()].contains(' '),
+        }
+    };
+    let has_line_breaks = escapes(text).any(|(c, rest)| c == 'n' && is_line_break(rest));
+    has_drive
+        || escapes(text).any(|(c, rest)| match c {
+            'n' | 't' => !has_line_breaks,
+            'r' => !rest.starts_with("\\n"),
+            'u' => !rest.get(..4).is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit())),
+            _ => c.is_alphanumeric(),
+        })
+}
+
+/// Reads a value of adjacent quoted, escaped and plain pieces, as a shell does. Also returns the source text of the
+/// pieces in which escape sequences were resolved.
 fn read_quoted_value<'a>(
     lines: impl Iterator<Item = &'a str>,
     resolves_escapes: bool,
-) -> Result<(String, bool), &'static str> {
+) -> Result<(String, String), &'static str> {
     const UNEXPECTED_TEXT: &str = "unexpected text after the closing quote.";
-    let mut value = String::new();
-    let mut has_unusual_escapes = false;
+    let (mut value, mut escaped_text) = (String::new(), String::new());
     let mut open_quote = None;
     let mut last_quote = None;
     let mut after_plain_word = false;
@@ -95,20 +142,24 @@ fn read_quoted_value<'a>(
                 }
                 (Some('"'), '\\') if resolves_escapes => {
                     // As in a shell and in systemd, a backslash at the end of a line joins the next line.
-                    let Some(escaped) = chars.next() else { continue 'lines };
-                    has_unusual_escapes |= !matches!(escaped, 'n' | 'r' | '"' | '\\' | '$');
+                    let escaped = chars.next();
+                    escaped_text.extend(['\\', escaped.unwrap_or('\n')]);
+                    let Some(escaped) = escaped else { continue 'lines };
                     match escaped {
                         '"' | '\\' | '$' => value.push(escaped),
                         'n' | 'r' | 't' => value.push(unescape_char(escaped)),
                         _ => value.extend(['\\', escaped]),
                     }
                 }
-                (Some(_), _) => value.push(c),
+                (Some(quote), _) => {
+                    value.push(c);
+                    escaped_text.extend((quote == '"' && resolves_escapes).then_some(c));
+                }
             }
         }
 
         if open_quote.is_none() {
-            return Ok((value, has_unusual_escapes));
+            return Ok((value, escaped_text));
         }
         value.push('\n');
     }
@@ -125,6 +176,7 @@ pub(super) fn parse_properties(text: &str, sink: &mut RecordSink<'_>) -> Result<
             continue;
         }
         let mut line = last.to_owned();
+        let has_doubtful_end = is_continued(last) && may_be_path(last);
         while is_continued(last) {
             line.pop();
             last = lines.next().map_or("", |(_, next)| next);
@@ -140,27 +192,31 @@ pub(super) fn parse_properties(text: &str, sink: &mut RecordSink<'_>) -> Result<
         let (name, rest) = line.split_at(separator.ok_or_else(|| ImportError::at(number, "expected name=value."))?);
         let rest = rest.trim_start_matches(WHITESPACE);
         let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(WHITESPACE);
-        if sink.report.detected && value.starts_with('"') && value.ends_with('"') {
-            let message = "quotes are part of the value in a properties file. To remove them, select the format env.";
-            sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
+        let is_quoted = value.len() > 1 && ['"', '\''].iter().any(|q| value.starts_with(*q) && value.ends_with(*q));
+        if !sink.format_is_stated && (is_quoted || without_comment(value) != value) {
+            let cause = "quotes and text after # are part of a value in a properties file, but not in a .env file.";
+            return Err(ImportError::at(number, cause)
+                .offering([ImportFormat::Properties.reading(), ImportFormat::Env.reading()]));
         }
-        if sink.report.detected && (value.contains(" #") || value.contains("\t#")) {
-            let message = "text after # is part of the value in a properties file. If it is a comment, select the \
-                           format env.";
-            sink.warn(ParseWarningKind::Ambiguous, Some(number), message);
+        if !resolves_escapes {
+            sink.pair(number, name, value)?;
+            continue;
         }
-        let (name, value) = (unescape(name, number, sink)?, unescape(value, number, sink)?);
-        sink.pair(number, name, value)?;
+        let (unescaped_name, unescaped_value) = (unescape(name, number)?, unescape(value, number)?);
+        if has_doubtful_end || may_be_path(name) || may_be_path(value) {
+            sink.ask(ImportSwitch::LiteralBackslashes, Some(number), BACKSLASH_CAUSE)?;
+        }
+        sink.pair(number, unescaped_name, unescaped_value)?;
     }
     Ok(())
 }
 
 /// Resolves Java's escape sequences. A `\uXXXX` is a UTF-16 code unit, so two of them can form one character.
-fn unescape(text: &str, line: u64, sink: &mut RecordSink<'_>) -> Result<String, ImportError> {
-    if sink.report.literal_backslashes || !text.contains('\\') {
+fn unescape(text: &str, line: u64) -> Result<String, ImportError> {
+    if !text.contains('\\') {
         return Ok(text.to_owned());
     }
-    let invalid = || ImportError::at(line, format!("invalid \\uXXXX escape sequence. {BACKSLASH_ADVICE}"));
+    let invalid = || ImportError::at(line, "invalid \\uXXXX escape sequence.").offering_literal_backslashes();
     let (mut units, mut chars) = (Vec::new(), text.chars());
     while let Some(mut c) = chars.next() {
         if c == '\\' {
@@ -170,9 +226,6 @@ fn unescape(text: &str, line: u64, sink: &mut RecordSink<'_>) -> Result<String, 
                 units.push(u16::from_str_radix(digits, 16).map_err(|_| invalid())?);
                 chars.nth(3);
                 continue;
-            }
-            if c.is_alphanumeric() && !matches!(c, 'n' | 'r') {
-                warn_about_backslash(line, sink);
             }
             c = unescape_char(c);
         }
@@ -189,9 +242,4 @@ fn unescape_char(c: char) -> char {
         'f' => '\u{c}',
         other => other,
     }
-}
-
-fn warn_about_backslash(line: u64, sink: &mut RecordSink<'_>) {
-    let message = format!("backslashes were read as escape sequences. {BACKSLASH_ADVICE}");
-    sink.warn(ParseWarningKind::Backslash, Some(line), &message);
 }

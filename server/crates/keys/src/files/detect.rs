@@ -4,7 +4,7 @@ use super::read::{decode, is_base64_text};
 use super::{ImportError, table};
 use crate::forms::json::{Token, parse, tokens};
 use crate::forms::plain_text;
-use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport, ParseWarning, ParseWarningKind};
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ImportSwitch, ParseReport};
 
 const UNSUPPORTED_FORMATS: [(&str, &str); 5] = [
     ("// ", "The file begins with a comment, which JSON does not allow. Remove the comments."),
@@ -14,11 +14,13 @@ const UNSUPPORTED_FORMATS: [(&str, &str); 5] = [
     ("PK\u{3}\u{4}", "The file is a ZIP archive or a spreadsheet. Extract it, or save the sheet as CSV."),
 ];
 
+pub(super) fn refuse_unsupported(head: &str) -> Result<(), ImportError> {
+    let unsupported = UNSUPPORTED_FORMATS.iter().find(|(start, _)| head.trim_start().starts_with(start));
+    unsupported.map_or(Ok(()), |(_, message)| Err(ImportError::file(*message)))
+}
+
 /// Completes the user's options for a file that begins with `head`.
-pub(super) fn resolve_options(head: &str, name: &str, options: ImportOptions) -> Result<ParseReport, ImportError> {
-    if let Some((_, message)) = UNSUPPORTED_FORMATS.iter().find(|(start, _)| head.trim_start().starts_with(start)) {
-        return Err(ImportError::file(*message));
-    }
+pub(super) fn resolve_options(head: &str, name: &str, options: &ImportOptions) -> Result<ParseReport, ImportError> {
     let format = match (options.format, detect(head, name)) {
         (Some(ImportFormat::Json), Some(ImportFormat::JsonMap)) => ImportFormat::JsonMap,
         (Some(format), _) | (None, Some(format)) => format,
@@ -36,31 +38,37 @@ pub(super) fn resolve_options(head: &str, name: &str, options: ImportOptions) ->
         ImportFormat::EtcdctlSimple if detected && is_hex(head) => options.decode.or(Some(ImportDecoding::Hex)),
         _ => options.decode,
     };
-    let mut warnings = Vec::new();
+    let decode = decode.filter(|decode| *decode != ImportDecoding::None);
     let is_binary_key = |(name, key): &(&str, &str)| *name == "key" && !is_base64_text(key.as_bytes());
     if detected && format == ImportFormat::Etcdctl && first_object_fields(head).iter().any(is_binary_key) {
-        let message = "The first key was decoded from base64, but the result is not text. If the records are already \
-                       decoded, select the format json.";
-        warnings.push(ParseWarning { kind: ParseWarningKind::Ambiguous, message: message.to_owned() });
+        let cause = "The first key is valid base64, but does not decode to text. The records may already be decoded.";
+        return Err(ImportError::file(cause).offering([ImportFormat::Etcdctl.reading(), ImportFormat::Json.reading()]));
     }
-    Ok(ParseReport { format, detected, decode, literal_backslashes: options.literal_backslashes, warnings })
+    let literal_backslashes = options.switches.get(&ImportSwitch::LiteralBackslashes) == Some(&true);
+    Ok(ParseReport { format, detected, decode, literal_backslashes, encoding: None, warnings: Vec::new() })
+}
+
+/// The extension of a file name in lower case, before any `.gz`.
+pub(super) fn extension(name: &str) -> String {
+    name.to_ascii_lowercase().trim_end_matches(".gz").rsplit('.').next().unwrap_or_default().to_owned()
 }
 
 fn detect(head: &str, name: &str) -> Option<ImportFormat> {
     let name = name.to_ascii_lowercase();
-    let extension = name.trim_end_matches(".gz").rsplit('.').next();
+    let extension = extension(&name);
     if head.trim_start().starts_with(['{', '[']) {
         let format = json_format(head.trim_start());
-        let is_yaml_map =
-            format == Some(ImportFormat::JsonMap) && matches!(extension, Some("yaml" | "yml")) && parse(head).is_err();
+        let is_yaml_map = format == Some(ImportFormat::JsonMap)
+            && matches!(extension.as_str(), "yaml" | "yml")
+            && parse(head).is_err();
         return if is_yaml_map || is_flow_yaml(head) { Some(ImportFormat::Yaml) } else { format };
     }
-    let format_by_extension = match extension {
-        Some("properties") => return Some(ImportFormat::Properties),
-        Some("env") => return Some(ImportFormat::Env),
-        Some("csv") => Some(ImportFormat::Csv),
-        Some("tsv") => Some(ImportFormat::Tsv),
-        Some("yaml" | "yml") => Some(ImportFormat::Yaml),
+    let format_by_extension = match extension.as_str() {
+        "properties" => return Some(ImportFormat::Properties),
+        "env" => return Some(ImportFormat::Env),
+        "csv" => Some(ImportFormat::Csv),
+        "tsv" => Some(ImportFormat::Tsv),
+        "yaml" | "yml" => Some(ImportFormat::Yaml),
         _ => None,
     };
     let is_content = |line: &&str| !line.is_empty() && !line.starts_with(['#', '!']);

@@ -1,12 +1,12 @@
 //! Builds a record from the named fields of a JSON object or a YAML map.
 
 use super::read::RecordSink;
-use super::{BACKSLASH_ADVICE, ImportError, KeyRecord};
+use super::{ImportError, KeyRecord};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_domain::ids::LeaseId;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{Key, ParseWarningKind};
+use quorate_domain::keys::{ImportSwitch, Key, ParseWarningKind};
 
 pub(super) const INVALID_RECORD_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
 const FIELD_NAMES: [&str; 8] =
@@ -101,17 +101,17 @@ fn number(name: &str, field: Option<Vec<u8>>, parse: impl Fn(&str) -> Option<u64
     Ok((number != 0).then_some(number))
 }
 
-/// Resolves the escape sequences in a key, and warns about those that an export would not contain.
+/// Resolves the escape sequences in a key, and asks about those that an export would not contain.
 fn unescape(key: Key, line: u64, sink: &mut RecordSink<'_>) -> Result<Key, ImportError> {
     let text = match std::str::from_utf8(&key.0) {
         Ok(text) if text.contains('\\') && !sink.report.literal_backslashes => text,
         _ => return Ok(key),
     };
-    let invalid = |_| sink.invalid(line, &format!("the key has an invalid escape sequence. {BACKSLASH_ADVICE}"));
+    let invalid = |_| sink.invalid(line, "the key has an invalid escape sequence.").offering_literal_backslashes();
     let unescaped: Key = text.parse().map_err(invalid)?;
     if unescaped.to_string() != text {
-        let message = format!("a backslash in the key was read as an escape sequence. {BACKSLASH_ADVICE}");
-        sink.warn(ParseWarningKind::Backslash, Some(line), &message);
+        let cause = "a backslash in the key may begin an escape sequence, or be part of the key.";
+        sink.ask(ImportSwitch::LiteralBackslashes, Some(line), cause)?;
     }
     Ok(unescaped)
 }

@@ -1,8 +1,8 @@
-//! Turns the bytes of an upload into text: gzip, byte order marks, UTF-16, and the limits on expansion.
+//! Turns the bytes of an upload into text: gzip, the character encoding, and the limits on expansion.
 
 use super::ImportError;
-use encoding_rs::{UTF_16BE, UTF_16LE};
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use super::text::{self, Utf8Reader};
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, MAX_FILE_BYTES};
 use std::io::{self, BufRead, BufReader, Cursor, Read, Take};
@@ -18,24 +18,35 @@ pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
     bytes.saturating_mul(ratio).saturating_add(MIN_EXPANSION_LIMIT_BYTES).min(MAX_FILE_BYTES)
 }
 
-/// Returns the beginning of the text, and a reader of the whole text.
-pub(super) fn open<'a>(upload: impl Read + 'a) -> io::Result<(String, impl BufRead + 'a)> {
+/// An upload, converted to UTF-8 if it has another encoding.
+pub(super) struct Input<'a> {
+    /// The beginning of `text`.
+    pub head: Vec<u8>,
+    pub text: Box<dyn BufRead + 'a>,
+    pub encoding: &'static Encoding,
+}
+
+/// Opens an upload. Sets `has_bom` if a byte order mark determines the encoding.
+pub(super) fn open<'a>(
+    upload: impl Read + 'a,
+    encoding: Option<&str>,
+    has_bom: &mut bool,
+) -> Result<Input<'a>, ImportError> {
+    let named = encoding.map_or(Ok(UTF_8), text::named)?;
     let (magic, upload) = peek(upload, 2)?;
     let plain: Box<dyn Read + 'a> = match magic[..] {
         [0x1f, 0x8b] => Box::new(Gunzip { decoder: MultiGzDecoder::new(upload.take(u64::MAX)), expanded_bytes: 0 }),
         _ => Box::new(upload),
     };
-    let (first, plain) = peek(plain, 4)?;
-    let utf16_without_bom = match first[..] {
-        [1..=0x7f, 0, 1..=0x7f, 0] => Some(UTF_16LE),
-        [0, 1..=0x7f, 0, 1..=0x7f] => Some(UTF_16BE),
-        _ => None,
-    };
-    // Other input passes unchanged, because values in etcdctl's plain output can be binary.
-    let text =
-        DecodeReaderBytesBuilder::new().encoding(utf16_without_bom).utf8_passthru(true).strip_bom(true).build(plain);
+    let (first, mut plain) = peek(plain, 3)?;
+    let (encoding, bom_length) = Encoding::for_bom(&first).unwrap_or((named, 0));
+    plain.read_exact(&mut [0; 3][..bom_length])?;
+    *has_bom = bom_length > 0;
+    // Each parser validates UTF-8 itself, because values in etcdctl's plain output can be binary.
+    let text: Box<dyn Read + 'a> =
+        if encoding == UTF_8 { Box::new(plain) } else { Box::new(Utf8Reader::new(BufReader::new(plain), encoding)) };
     let (head, text) = peek(text, HEAD_BYTES)?;
-    Ok((String::from_utf8_lossy(&head).into_owned(), BufReader::with_capacity(64 << 10, text)))
+    Ok(Input { head, text: Box::new(BufReader::with_capacity(64 << 10, text)), encoding })
 }
 
 /// Reads the first bytes without consuming them, however the upload is split into chunks.
@@ -75,14 +86,6 @@ pub(super) fn read_document(input: impl Read) -> Result<Vec<u8>, ImportError> {
         return Err(ImportError::file(format!("Files in this format are limited to {limit} MiB. Use NDJSON or CSV.")));
     }
     Ok(bytes)
-}
-
-/// Checks that `bytes`, which begin on line `first`, are UTF-8.
-pub(super) fn decode_utf8(bytes: &[u8], first: u64) -> Result<&str, ImportError> {
-    std::str::from_utf8(bytes).map_err(|error| {
-        let line = first + count_line_breaks(&bytes[..error.valid_up_to()]);
-        ImportError::at(line, "the text is not valid UTF-8. Save the file as UTF-8.")
-    })
 }
 
 pub(super) fn count_line_breaks(bytes: &[u8]) -> u64 {

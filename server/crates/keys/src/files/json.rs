@@ -3,10 +3,11 @@
 
 use super::ImportError;
 use super::fields::{INVALID_RECORD_ERROR, RecordDialect, RecordFields};
-use super::input::{count_line_breaks, decode_utf8};
+use super::input::count_line_breaks;
 use super::read::RecordSink;
+use super::text::utf8;
 use crate::forms::json::parse;
-use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
+use quorate_domain::keys::{ImportSwitch, MAX_DOCUMENT_BYTES};
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -91,7 +92,7 @@ impl<R: BufRead> JsonRecordStream<R> {
     fn read_record(&mut self, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
         let (start, bytes) = self.value()?;
         let RecordObject(fields) =
-            serde_json::from_str(decode_utf8(&bytes, start.line)?).map_err(|error| start.error(&error))?;
+            serde_json::from_str(utf8(&bytes, start.line)?).map_err(|error| start.error(&error))?;
         fields.emit(start.line, self.dialect, sink)
     }
 
@@ -106,11 +107,11 @@ impl<R: BufRead> JsonRecordStream<R> {
         }
         let (start, value) = self.value()?;
         if name == b"\"more\"" && value == b"true" {
-            let message =
+            let cause =
                 "The response was cut off by a limit (\"more\": true), so the range has more keys than the file.";
-            sink.warn(ParseWarningKind::Incomplete, None, message);
+            sink.ask(ImportSwitch::Partial, None, cause)?;
         }
-        parse(decode_utf8(&value, start.line)?).map_err(|error| start.error(&error))
+        parse(utf8(&value, start.line)?).map_err(|error| start.error(&error))
     }
 
     /// Skips whitespace and returns the next byte.

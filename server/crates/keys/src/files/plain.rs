@@ -4,7 +4,8 @@
 use super::ImportError;
 use super::detect::looks_like_key_name;
 use super::read::RecordSink;
-use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
+use crate::forms::plain_text;
+use quorate_domain::keys::{ImportSwitch, MAX_DOCUMENT_BYTES};
 use std::io::{BufRead, Read as _};
 
 const AMBIGUITY_ADVICE: &str =
@@ -13,8 +14,8 @@ const AMBIGUITY_ADVICE: &str =
 pub(super) fn read(input: impl BufRead, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let mut lines = Lines { input, number: 0, crlf: false };
     let mut previous: Option<Vec<u8>> = None;
-    let (mut keys_are_paths, mut values_are_paths) = (false, true);
-    while let Some(key) = lines.next()? {
+    let (mut keys_are_paths, mut values_look_like_keys) = (false, true);
+    while let Some(mut key) = lines.next()? {
         let line = lines.number;
         let ambiguous = |reason: &str| ImportError::at(line, format!("{reason}. {AMBIGUITY_ADVICE}"));
         if key.trim_ascii().is_empty() {
@@ -25,42 +26,41 @@ pub(super) fn read(input: impl BufRead, sink: &mut RecordSink<'_>) -> Result<(),
             }
             break;
         }
-        let value = lines.next()?.ok_or_else(|| ambiguous("the last key has no value line"))?;
+        let mut value = lines.next()?.ok_or_else(|| ambiguous("the last key has no value line"))?;
+        let has_stray_return = value.ends_with(b"\r") && plain_text(value.trim_ascii_end()).is_some();
+        let cause = "the key ends with whitespace, or its value with a carriage return.";
+        if (has_stray_return || key.last().is_some_and(u8::is_ascii_whitespace))
+            && sink.ask(ImportSwitch::TrimSpaces, Some(line), cause)?
+        {
+            key.truncate(key.trim_ascii_end().len());
+            value.pop_if(|_| has_stray_return);
+        }
         keys_are_paths |= previous.is_none() && key.starts_with(b"/");
-        values_are_paths &= value.starts_with(b"/");
+        values_look_like_keys &= looks_like_key(&value, keys_are_paths);
         let sorted = previous.as_ref().is_none_or(|previous| *previous < key);
         // Encoded keys and values have no line breaks.
         if sink.report.decode.is_none() {
-            let looks_like_key = if keys_are_paths {
-                key.starts_with(b"/")
-            } else {
-                sorted && looks_like_key_name(&String::from_utf8_lossy(&key))
-            };
-            if !looks_like_key && sink.report.detected {
+            let looks_like_key = looks_like_key(&key, keys_are_paths) && (keys_are_paths || sorted);
+            if !looks_like_key && sink.report.detected && sink.answer(ImportSwitch::LinePairs) != Some(true) {
                 return Err(ambiguous("expected a key, but the line may continue the previous value"));
             }
             if !looks_like_key || !sorted {
-                let message =
-                    format!("the line was read as a key but may continue the previous value. {AMBIGUITY_ADVICE}");
-                sink.warn(ParseWarningKind::Ambiguous, Some(line), &message);
+                let cause = format!("the line may be a key, or continue the previous value. {AMBIGUITY_ADVICE}");
+                sink.ask(ImportSwitch::LinePairs, Some(line), &cause)?;
             }
-        }
-        if key.last().is_some_and(u8::is_ascii_whitespace) || value.ends_with(b"\r") {
-            let message = "trailing whitespace or a carriage return was kept. Check the line ends of the file.";
-            sink.warn(ParseWarningKind::Ambiguous, Some(line), message);
         }
         previous = Some(key.clone());
         sink.pair(line, key, value)?;
     }
-    if previous.is_some()
-        && sink.report.detected
-        && sink.report.decode.is_none()
-        && (values_are_paths || !keys_are_paths)
-    {
-        let message = "The lines were read as alternating keys and values, but the file may be a plain list.";
-        sink.warn(ParseWarningKind::Ambiguous, None, message);
+    if previous.is_some() && sink.report.detected && sink.report.decode.is_none() && values_look_like_keys {
+        let cause = "The lines may be alternating keys and values, or a list of keys without values.";
+        sink.ask(ImportSwitch::LinePairs, None, cause)?;
     }
     Ok(())
+}
+
+fn looks_like_key(line: &[u8], keys_are_paths: bool) -> bool {
+    if keys_are_paths { line.starts_with(b"/") } else { std::str::from_utf8(line).is_ok_and(looks_like_key_name) }
 }
 
 struct Lines<R> {

@@ -1,17 +1,21 @@
 //! Reads an import file: chooses the parser, then decodes, bounds and inspects the records that the parser finds.
 
 use super::fields::RecordDialect;
+use super::input::{Input, read_document};
+use super::text::{self, utf8};
 use super::{ImportError, KeyRecord, assignments, detect, input, json, plain, table, tree, with_record_number, yaml};
 use crate::bulk;
 use crate::forms::plain_text;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use encoding_rs::WINDOWS_1252;
+use encoding_rs::UTF_8;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
-    ImportDecoding, ImportFormat, ImportOptions, Key, MAX_FILE_BYTES, ParseReport, ParseWarning, ParseWarningKind,
+    ImportDecoding, ImportFormat, ImportOptions, ImportSwitch, Key, MAX_FILE_BYTES, ParseReport, ParseWarning,
+    ParseWarningKind,
 };
-use std::borrow::Cow;
+use quorate_domain::reading::Reading;
+use std::collections::BTreeMap;
 use std::io::Read;
 
 /// Passes each record of a file to `emit`, in file order. `name` is the file name, which helps to detect the format.
@@ -24,16 +28,44 @@ pub fn read(
     options: ImportOptions,
     mut emit: impl FnMut(KeyRecord) -> Result<(), String>,
 ) -> Result<ParseReport, ImportError> {
-    let (head, text) = input::open(upload)?;
-    let report = detect::resolve_options(&head, name, options)?;
+    let mut has_bom = false;
+    let input = input::open(upload, options.encoding.as_deref(), &mut has_bom);
+    input.and_then(|input| parse(input, name, options, &mut emit)).map_err(|mut error| {
+        // A byte order mark takes precedence, so naming an encoding would change nothing.
+        error.readings.retain(|reading| !has_bom || reading.parameter != text::PARAMETER);
+        error
+    })
+}
+
+fn parse(
+    Input { head: head_bytes, text, encoding }: Input<'_>,
+    name: &str,
+    options: ImportOptions,
+    emit: &mut dyn FnMut(KeyRecord) -> Result<(), String>,
+) -> Result<ParseReport, ImportError> {
+    // Only detection sees replacement characters.
+    let head = String::from_utf8_lossy(&head_bytes);
+    detect::refuse_unsupported(&head)?;
+    let report = detect::resolve_options(&head, name, &options);
+    let may_be_binary = report.as_ref().is_ok_and(|report| report.format == ImportFormat::EtcdctlSimple);
+    if options.encoding.is_none() {
+        text::refuse_nul(if may_be_binary { head.lines().next().unwrap_or_default() } else { &head })?;
+    }
+    if report.is_err() {
+        // The head can end within a character.
+        utf8(&head_bytes[..memchr::memrchr(b'\n', &head_bytes).unwrap_or_default()], 1)?;
+    }
+    let report = ParseReport { encoding: (encoding != UTF_8).then(|| encoding.name().to_owned()), ..report? };
     let format = report.format;
     let mut sink = RecordSink {
-        emit: &mut emit,
+        emit,
+        format_is_stated: !report.detected || detect::extension(name) == format.as_str(),
         report,
+        switches: options.switches,
         records: 0,
         bytes_left: MAX_FILE_BYTES,
         all_values_empty: true,
-        all_base64: true,
+        may_be_base64: options.decode.is_none() && !matches!(format, ImportFormat::Etcdctl | ImportFormat::Consul),
     };
     match format {
         ImportFormat::Ndjson | ImportFormat::Json => {
@@ -41,23 +73,26 @@ pub fn read(
         }
         ImportFormat::Consul => json::records(text, RecordDialect::Consul, false, &mut sink),
         ImportFormat::Etcdctl => json::records(text, RecordDialect::Etcd, detect::is_range_response(&head), &mut sink),
-        ImportFormat::JsonMap => tree::read_json_map(input::decode_utf8(&input::read_document(text)?, 1)?, &mut sink),
-        ImportFormat::Yaml => yaml::read(input::decode_utf8(&input::read_document(text)?, 1)?, &mut sink),
+        ImportFormat::JsonMap => tree::read_json_map(utf8(&read_document(text)?, 1)?, &mut sink),
+        ImportFormat::Yaml => yaml::read(utf8(&read_document(text)?, 1)?, &mut sink),
         ImportFormat::EtcdctlSimple => plain::read(text, &mut sink),
         ImportFormat::Csv | ImportFormat::Tsv => table::read(text, &head, &mut sink),
-        ImportFormat::Env => assignments::parse_env(&sink.text(&input::read_document(text)?), &mut sink),
-        ImportFormat::Properties => assignments::parse_properties(&sink.text(&input::read_document(text)?), &mut sink),
+        ImportFormat::Env => assignments::parse_env(utf8(&read_document(text)?, 1)?, &mut sink),
+        ImportFormat::Properties => assignments::parse_properties(utf8(&read_document(text)?, 1)?, &mut sink),
     }?;
-    Ok(sink.finish())
+    sink.finish()
 }
 
 pub(super) struct RecordSink<'a> {
     emit: &'a mut dyn FnMut(KeyRecord) -> Result<(), String>,
     pub report: ParseReport,
+    /// The user selected the format, or the file's extension names it.
+    pub format_is_stated: bool,
+    switches: BTreeMap<ImportSwitch, bool>,
     records: u64,
     pub bytes_left: u64,
     all_values_empty: bool,
-    all_base64: bool,
+    may_be_base64: bool,
 }
 
 impl RecordSink<'_> {
@@ -72,7 +107,8 @@ impl RecordSink<'_> {
         let size = (record.key.0.len() + record.value.len()) as u64;
         self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| expansion_error(line))?;
         self.all_values_empty &= record.value.is_empty();
-        self.all_base64 = self.all_base64 && is_base64_text(&record.key.0) && STANDARD.decode(&record.value).is_ok();
+        self.may_be_base64 =
+            self.may_be_base64 && is_base64_text(&record.key.0) && STANDARD.decode(&record.value).is_ok();
         if let Some(reason) = bulk::oversize_warning(&record) {
             self.warn(ParseWarningKind::LargeValue, Some(line), &format!("{reason}. {}.", bulk::OVERSIZED_ADVICE));
         }
@@ -96,39 +132,46 @@ impl RecordSink<'_> {
         )
     }
 
+    /// The user's answer, if there is one.
+    pub fn answer(&self, switch: ImportSwitch) -> Option<bool> {
+        self.switches.get(&switch).copied()
+    }
+
+    /// Returns the user's answer to a question that the file raises.
+    ///
+    /// # Errors
+    /// `cause` with the possible readings, until the user has selected one.
+    pub fn ask(&self, switch: ImportSwitch, line: Option<u64>, cause: &str) -> Result<bool, ImportError> {
+        self.answer(switch).filter(|answer| switch.reading(*answer).is_some()).ok_or_else(|| {
+            let readings = [true, false].into_iter().filter_map(|answer| switch.reading(answer));
+            ImportError { line, ..ImportError::file(cause) }.offering(readings)
+        })
+    }
+
+    /// Reports a skipped part or a large value. A doubt about the meaning of the file belongs in `ask`.
     pub fn warn(&mut self, kind: ParseWarningKind, line: Option<u64>, message: &str) {
         // Each reason for skipping data is reported. For other kinds, the first warning is enough.
         let is_new = |warning: &ParseWarning| {
             warning.kind != kind || (kind == ParseWarningKind::Ignored && !warning.message.ends_with(message))
         };
         if self.report.warnings.iter().all(is_new) {
-            let message = ImportError { line, message: message.to_owned() }.to_string();
+            let message = ImportError { line, ..ImportError::file(message) }.to_string();
             self.report.warnings.push(ParseWarning { kind, message });
         }
     }
 
-    /// Decodes text in a format that Excel or Java may have saved in a legacy character set.
-    pub fn text<'t>(&mut self, bytes: &'t [u8]) -> Cow<'t, str> {
-        std::str::from_utf8(bytes).map(Cow::Borrowed).unwrap_or_else(|_| {
-            let message =
-                "The file is not UTF-8 and was read as Windows-1252. If characters are wrong, save it as UTF-8.";
-            self.warn(ParseWarningKind::Charset, None, message);
-            WINDOWS_1252.decode_without_bom_handling(bytes).0
-        })
-    }
-
-    fn finish(mut self) -> ParseReport {
+    fn finish(self) -> Result<ParseReport, ImportError> {
+        if self.records > 0 && self.may_be_base64 {
+            let readings = [(ImportDecoding::Base64, "Decode them"), (ImportDecoding::None, "Import them as they are")];
+            return Err(ImportError::file("All keys and values look like base64.")
+                .offering(readings.map(|(decoding, label)| Reading::new("decode", decoding.as_str(), label))));
+        }
         if self.records > 0 && self.all_values_empty {
-            let message = "The file has no values, like the output of etcdctl get --keys-only. Overwriting existing \
-                           keys would erase their values.";
-            self.warn(ParseWarningKind::NoValues, None, message);
+            let cause = "The file has no values, like the output of etcdctl get --keys-only. Overwriting existing keys \
+                         would erase their values.";
+            self.ask(ImportSwitch::EmptyValues, None, cause)?;
         }
-        if self.records > 0 && self.all_base64 {
-            let message = "All keys and values look like base64. To decode them, set Decode to base64 (API: \
-                           decode=base64).";
-            self.warn(ParseWarningKind::Base64, None, message);
-        }
-        self.report
+        Ok(self.report)
     }
 }
 
@@ -147,5 +190,6 @@ pub(super) fn decode(decoding: ImportDecoding, encoded: &[u8]) -> Option<Vec<u8>
     match decoding {
         ImportDecoding::Base64 | ImportDecoding::Base64Values => STANDARD.decode(without_whitespace).ok(),
         ImportDecoding::Hex => hex::decode(without_whitespace.replace("\\x", "")).ok(),
+        ImportDecoding::None => Some(encoded.to_vec()),
     }
 }

@@ -1,11 +1,13 @@
 mod ambiguity;
 mod cases;
+mod encodings;
 mod formats;
 mod limits;
 
 use super::*;
 use proptest::prelude::*;
-use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport, ParseWarningKind};
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ImportSwitch, ParseReport, ParseWarningKind};
+use std::collections::BTreeMap;
 
 fn export(records: &[KeyRecord], format: FileFormat) -> Result<Vec<u8>, ExportError> {
     let header = EtcdctlHeader { cluster_id: 1, member_id: 2, revision: 3, raft_term: 4 };
@@ -24,7 +26,8 @@ fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<KeyReco
 }
 
 fn parse_records(file: &[u8]) -> Vec<KeyRecord> {
-    let (records, _) = parse(file, "", ImportOptions::default()).expect("a valid file");
+    let options = ImportOptions { format: None, ..ImportOptions::own_export() };
+    let (records, _) = parse(file, "", options.with(ImportSwitch::LinePairs, true)).expect("a valid file");
     records.into_iter().map(|record| KeyRecord { line: None, ..record }).collect()
 }
 
@@ -36,12 +39,13 @@ fn assert_reads(
     pairs: &[(&str, &str)],
     warnings: &[ParseWarningKind],
 ) {
+    let detected = options.format.is_none();
     let (records, report) = parse(file.as_ref(), "", options).expect("a valid file");
     let text = |bytes| std::str::from_utf8(bytes).expect("text");
     let actual: Vec<_> = records.iter().map(|record| (text(&record.key.0), text(&record.value))).collect();
     let kinds: Vec<_> = report.warnings.iter().map(|warning| warning.kind).collect();
     assert_eq!((report.format, &actual[..], &kinds[..]), (format, pairs, warnings));
-    assert_eq!(report.detected, options.format.is_none());
+    assert_eq!(report.detected, detected);
 }
 
 /// Asserts that a file is refused with a message that contains `expected` and does not quote the word "secret".
@@ -57,8 +61,34 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-const AUTO: ImportOptions = ImportOptions { format: None, decode: None, literal_backslashes: false };
-const LITERAL_BACKSLASHES: ImportOptions = ImportOptions { literal_backslashes: true, ..AUTO };
+fn answer(switch: ImportSwitch, value: bool) -> ImportOptions {
+    AUTO.with(switch, value)
+}
+
+/// Asserts that a file is refused with a message that contains `cause`, and returns the offered `parameter=value` pairs.
+#[track_caller]
+fn offered_readings(file: impl AsRef<[u8]>, cause: &str) -> Vec<String> {
+    assert_refused(&file, cause);
+    let error = read(file.as_ref(), "", AUTO, |_| Ok(())).expect_err("a question");
+    error.readings.iter().map(|reading| format!("{}={}", reading.parameter, reading.value)).collect()
+}
+
+/// Asserts that a file raises the question `switch`, and that each of its answers gives the pairs in `readings`, `true`
+/// first.
+#[track_caller]
+fn assert_asks(file: impl AsRef<[u8]>, switch: ImportSwitch, readings: &[&[(&str, &str)]]) {
+    let error = read(file.as_ref(), "", AUTO, |_| Ok(())).expect_err("a question");
+    let expected: Vec<_> = [true, false][..readings.len()].iter().filter_map(|value| switch.reading(*value)).collect();
+    assert_eq!(error.readings, expected, "{error}");
+    for (value, pairs) in [true, false].into_iter().zip(readings) {
+        let (records, _) = parse(file.as_ref(), "", answer(switch, value)).expect("an answered question");
+        let text = |bytes| std::str::from_utf8(bytes).expect("text");
+        let actual: Vec<_> = records.iter().map(|record| (text(&record.key.0), text(&record.value))).collect();
+        assert_eq!(&actual, pairs, "{value}");
+    }
+}
+
+const AUTO: ImportOptions = ImportOptions { format: None, decode: None, encoding: None, switches: BTreeMap::new() };
 const APP_PAIRS: &[(&str, &str)] = &[("/app/host", "db1"), ("/app/port", "5432")];
 
 fn record(key: &[u8], value: &[u8]) -> KeyRecord {

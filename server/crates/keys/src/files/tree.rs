@@ -5,7 +5,7 @@ use super::json::{Position, content};
 use super::read::RecordSink;
 use super::{ImportError, v2};
 use crate::forms::json::{Token, parse, tokens};
-use quorate_domain::keys::{MAX_KEY_BYTES, ParseWarningKind};
+use quorate_domain::keys::{ImportSwitch, MAX_KEY_BYTES};
 use std::borrow::Cow;
 use std::rc::Rc;
 
@@ -24,7 +24,9 @@ pub(super) struct Node<'a> {
 
 pub(super) enum Content<'a> {
     Scalar(Cow<'a, [u8]>),
-    /// YAML's null, with its source text. As a value, null is empty; as a key, the text is used, because `null` is a
+    /// A number or a Boolean, as the file spells it.
+    Literal(Cow<'a, [u8]>),
+    /// A null, with its source text. As a value, null is empty; as a key, the text is used, because `null` is a
     /// valid key name.
     Null(Cow<'a, [u8]>),
     List(Vec<Rc<Node<'a>>>),
@@ -35,7 +37,7 @@ impl Node<'_> {
     /// Returns the node's text for use as a key or field name.
     pub fn name(&self) -> Result<&[u8], ImportError> {
         match &self.content {
-            Content::Scalar(text) | Content::Null(text) => Ok(text),
+            Content::Scalar(text) | Content::Literal(text) | Content::Null(text) => Ok(text),
             _ => Err(ImportError::at(self.line, "a key cannot be a list or a map.")),
         }
     }
@@ -43,10 +45,51 @@ impl Node<'_> {
     /// Returns the node's text for use as a value, or `None` if the node has children.
     pub fn value(&self) -> Option<&[u8]> {
         match &self.content {
-            Content::Scalar(text) => Some(text),
+            Content::Scalar(text) | Content::Literal(text) => Some(text),
             Content::Null(_) => Some(b""),
             Content::List(items) => items.is_empty().then_some(b"[]".as_slice()),
             Content::Map(entries) => entries.is_empty().then_some(b"{}".as_slice()),
+        }
+    }
+
+    fn to_json(&self) -> Result<String, ImportError> {
+        let text = |bytes| {
+            std::str::from_utf8(bytes).map_err(|_| ImportError::at(self.line, "a JSON value cannot hold binary data."))
+        };
+        let string = |bytes| text(bytes).map(|text| serde_json::Value::from(text).to_string());
+        Ok(match &self.content {
+            Content::Scalar(bytes) => string(bytes)?,
+            Content::Literal(bytes) => text(bytes)?.to_owned(),
+            Content::Null(_) => "null".to_owned(),
+            Content::List(items) => {
+                format!("[{}]", items.iter().map(|item| item.to_json()).collect::<Result<Vec<_>, _>>()?.join(","))
+            }
+            Content::Map(entries) => {
+                let mut fields = Vec::new();
+                for (name, node) in entries {
+                    fields.push(format!("{}:{}", string(name.name()?)?, node.to_json()?));
+                }
+                format!("{{{}}}", fields.join(","))
+            }
+        })
+    }
+
+    /// Whether the node's children become keys. The author of a list, or of a structure below an absolute path, may
+    /// have meant it to be one value.
+    fn is_folder(&self, is_absolute: bool, line: u64, sink: &RecordSink<'_>) -> Result<bool, ImportError> {
+        match &self.content {
+            _ if self.value().is_some() => Ok(false),
+            Content::Map(_) if !is_absolute => Ok(true),
+            _ => {
+                sink.ask(ImportSwitch::Flatten, Some(line), "a list or a nested value may be one key or several keys.")
+            }
+        }
+    }
+
+    fn emit(&self, line: u64, key: &[u8], sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
+        match self.value() {
+            Some(value) => sink.pair(line, key, value),
+            None => sink.pair(line, key, self.to_json()?),
         }
     }
 }
@@ -68,21 +111,14 @@ pub(super) fn check_limits(line: u64, nodes: usize, depth: usize) -> Result<(), 
 
 /// Emits the entries of a map. A flat map keeps its names. In a nested map, every key is a path that begins with `/`.
 pub(super) fn flatten(entries: &[(Rc<Node<'_>>, Rc<Node<'_>>)], sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
-    let nested = entries.iter().any(|(_, node)| node.value().is_none());
+    let mut nested = false;
     for (name, node) in entries {
-        match node.value() {
-            Some(value) if !nested => sink.pair(name.line, name.name()?, value)?,
-            _ => {
-                // The author of an absolute path probably meant the structure below it to be one value.
-                if name.name()?.starts_with(b"/") && node.value().is_none() {
-                    let message = "a nested value became separate keys. To store it in one key, write it as a string.";
-                    sink.warn(ParseWarningKind::Flattened, Some(name.line), message);
-                }
-                flatten_node(b"", name.name()?, name.line, node, sink)?;
-            }
-        }
+        nested |= node.is_folder(name.name()?.starts_with(b"/"), name.line, sink)?;
     }
-    Ok(())
+    entries.iter().try_for_each(|(name, node)| match nested {
+        true => flatten_node(b"", name.name()?, name.line, node, sink),
+        false => node.emit(name.line, name.name()?, sink),
+    })
 }
 
 fn flatten_node(
@@ -96,18 +132,16 @@ fn flatten_node(
     if path.len() > MAX_KEY_BYTES {
         return Err(ImportError::at(line, format!("the key is longer than {MAX_KEY_BYTES} bytes.")));
     }
-    match (&node.content, node.value()) {
-        (Content::Map(entries), None) => {
+    let is_folder = node.is_folder(parent.is_empty() && name.starts_with(b"/"), line, sink)?;
+    match &node.content {
+        Content::Map(entries) if is_folder => {
             entries.iter().try_for_each(|(name, child)| flatten_node(&path, name.name()?, name.line, child, sink))
         }
-        (Content::List(items), None) => {
-            let message =
-                "a list became one key per item, numbered from 0. To store it in one key, write it as a string.";
-            sink.warn(ParseWarningKind::Flattened, Some(line), message);
+        Content::List(items) if is_folder => {
             let mut items = items.iter().enumerate();
             items.try_for_each(|(index, item)| flatten_node(&path, index.to_string().as_bytes(), item.line, item, sink))
         }
-        (_, value) => sink.pair(line, path, value.unwrap_or_default()),
+        _ => node.emit(line, &path, sink),
     }
 }
 
@@ -138,8 +172,12 @@ pub(super) fn read_json_map(text: &str, sink: &mut RecordSink<'_>) -> Result<(),
                 let offset = scalar.as_ptr().addr() - text.as_ptr().addr();
                 line += count_line_breaks(&text.as_bytes()[counted_offset..offset]);
                 counted_offset = offset;
-                let scalar = content(scalar).map_err(|error| Position { line, column: 0 }.error(&error))?;
-                Content::Scalar(scalar.into_bytes().into())
+                let value = content(scalar).map_err(|error| Position { line, column: 0 }.error(&error))?;
+                match scalar {
+                    "null" => Content::Null(Cow::default()),
+                    _ if scalar.starts_with('"') => Content::Scalar(value.into_bytes().into()),
+                    _ => Content::Literal(value.into_bytes().into()),
+                }
             }
         };
         nodes += 1;

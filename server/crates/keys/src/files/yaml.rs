@@ -112,13 +112,21 @@ fn scalar_content<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>)
     }
     let untagged_plain = tag.is_none() && matches!(style, ScalarStyle::Plain { .. });
     let is_null = untagged_plain && matches!(&*text, "~" | "null" | "Null" | "NULL");
+    let is_literal = untagged_plain
+        && (matches!(&*text, "true" | "false") || serde_json::from_str::<serde_json::Number>(&text).is_ok());
     let bytes = match text {
         // The parser reports a missing value as `~`.
         _ if is_null && text == "~" => Cow::default(),
         Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
         Cow::Owned(text) => Cow::Owned(text.into_bytes()),
     };
-    Some(if is_null { Content::Null(bytes) } else { Content::Scalar(bytes) })
+    Some(if is_null {
+        Content::Null(bytes)
+    } else if is_literal {
+        Content::Literal(bytes)
+    } else {
+        Content::Scalar(bytes)
+    })
 }
 
 /// Pairs names with values and applies merge keys (`<<`). A map's own entries take precedence over merged entries, and
@@ -156,7 +164,9 @@ fn emit_document(root: &Node<'_>, sink: &mut RecordSink<'_>) -> Result<(), Impor
     match &root.content {
         Content::Map(entries) => tree::flatten(entries, sink),
         Content::List(_) | Content::Null(_) => Ok(()),
-        Content::Scalar(_) => Err(ImportError::at(root.line, "expected a YAML map or a list of records.")),
+        Content::Scalar(_) | Content::Literal(_) => {
+            Err(ImportError::at(root.line, "expected a YAML map or a list of records."))
+        }
     }
 }
 

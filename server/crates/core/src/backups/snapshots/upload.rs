@@ -11,8 +11,8 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_backup_storage::{
-    ContentKind, FileSummary, UnpackedDatabase, Vault as Storage, VaultError, Writer, decrypt_if_encrypted, names,
-    unpack,
+    ContentKind, FileSummary, Unpacked, UnpackedDatabase, Vault as Storage, VaultError, Writer, decrypt_if_encrypted,
+    names, unpack,
 };
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, StoragePurpose, Vault};
 use quorate_domain::clusters::live::LiveMessage;
@@ -21,6 +21,7 @@ use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Scope, SnapshotId,
 use quorate_store::VaultRow;
 use std::fs::File;
 use std::io::{self, Seek};
+use std::ops::ControlFlow;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::io::ReaderStream;
@@ -41,6 +42,8 @@ pub struct NewUpload {
     /// Used as the cluster name if `cluster` is `None`.
     pub name: String,
     pub bytes: Option<u64>,
+    /// The number of the database to take from an archive with several, from 1.
+    pub database: Option<usize>,
 }
 
 struct UploadJob {
@@ -51,6 +54,7 @@ struct UploadJob {
     /// Cancelled by a user or when the console stops.
     cancel: CancellationToken,
     draft: AuditDraft,
+    database: Option<usize>,
 }
 
 #[quorate_macros::boxed_futures]
@@ -66,7 +70,7 @@ impl Backups {
         // The identities also decrypt the snapshots of clusters in which the caller has no role.
         let may_decrypt = permit.actor().rights.allows(Action::ReadSnapshots, &Scope::Global);
         let identities = if may_decrypt { self.known_identities().await? } else { Vec::new() };
-        let job = self.start_upload(permit, &request).await?;
+        let job = UploadJob { database: request.database, ..self.start_upload(permit, &request).await? };
         let (service, body) = (self.clone(), checked_body(body, request.bytes));
         let body = stream::once(async move { decrypt_if_encrypted(body, &identities).await }).try_flatten().boxed();
         // Use a separate task: a client disconnect drops the request, but the partial file must still be deleted.
@@ -182,7 +186,7 @@ impl Backups {
         let cancel = self.stop.child_token();
         locked(&self.snapshots.running).insert(snapshot.id.clone(), cancel.clone());
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });
-        Ok(UploadJob { vault, storage, cluster: snapshot.roles_of.clone(), snapshot, cancel, draft })
+        Ok(UploadJob { vault, storage, cluster: snapshot.roles_of.clone(), snapshot, cancel, draft, database: None })
     }
 
     async fn run_upload(&self, job: UploadJob, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
@@ -218,15 +222,21 @@ impl Backups {
     }
 
     async fn upload(&self, job: UploadJob, bytes: Option<u64>, body: Body) -> Result<Snapshot, CoreError> {
-        let UploadJob { vault, storage, mut snapshot, cluster, cancel, draft } = job;
-        let unpacked = cancel.run_until_cancelled(unpack(body)).await.ok_or_else(|| self.upload_cancelled_error())?;
-        let UnpackedDatabase { chunks, size } = unpacked.map_err(read_error)?;
-        let bytes = size.or(bytes);
-        snapshot.expected = JsonU64(bytes.unwrap_or_default());
-        budget::check_budget(&vault, snapshot.expected.0)?;
-        let writer =
-            storage.writer(&snapshot.name, ContentKind::Database, bytes).await.map_err(storage_error_to_problem)?;
-        let written = self.write_body(writer, &vault, &mut snapshot, chunks, &cancel).await?;
+        let UploadJob { vault, storage, mut snapshot, cluster, cancel, draft, database } = job;
+        let unpacked =
+            cancel.run_until_cancelled(unpack(body, database)).await.ok_or_else(|| self.upload_cancelled_error())?;
+        let UnpackedDatabase { mut chunks, size } = unpacked.map_err(read_error)?;
+        let mut bytes = size.or(bytes);
+        let written = loop {
+            snapshot.expected = JsonU64(bytes.unwrap_or_default());
+            budget::check_budget(&vault, snapshot.expected.0)?;
+            let writer =
+                storage.writer(&snapshot.name, ContentKind::Database, bytes).await.map_err(storage_error_to_problem)?;
+            match self.write_body(writer, &vault, &mut snapshot, &mut chunks, &cancel).await? {
+                ControlFlow::Break(written) => break written,
+                ControlFlow::Continue(size) => bytes = Some(size),
+            }
+        };
         snapshot.bytes = JsonU64(written.bytes);
         snapshot.expected = snapshot.bytes;
         snapshot.sha256 = written.sha256;
@@ -254,20 +264,25 @@ impl Backups {
         Ok(())
     }
 
-    /// Copies the entire body to the writer, and enforces the backup storage's budget.
+    /// Copies one database to the writer, and enforces the backup storage's budget. If another database replaces it,
+    /// discards the file and continues with that database's size.
     async fn write_body(
         &self,
         mut writer: Writer,
         vault: &Vault,
         snapshot: &mut Snapshot,
-        mut body: Body,
+        body: &mut BoxStream<'static, io::Result<Unpacked>>,
         cancel: &CancellationToken,
-    ) -> Result<FileSummary, CoreError> {
+    ) -> Result<ControlFlow<FileSummary, u64>, CoreError> {
         let mut last_report = Instant::now();
         let failure = loop {
             match cancel.run_until_cancelled(body.next()).await {
                 None => break self.upload_cancelled_error(),
-                Some(Some(Ok(chunk))) => {
+                Some(Some(Ok(Unpacked::Begin { size }))) => {
+                    writer.abort().await;
+                    return Ok(ControlFlow::Continue(size));
+                }
+                Some(Some(Ok(Unpacked::Data(chunk)))) => {
                     let new_size = writer.bytes().saturating_add(chunk.len() as u64);
                     if let Err(over_budget) = budget::check_budget(vault, new_size) {
                         break over_budget;
@@ -280,7 +295,7 @@ impl Backups {
                     snapshot.bytes = JsonU64(writer.bytes());
                     self.report_progress_throttled(snapshot, &mut last_report).await;
                 }
-                Some(None) => return writer.finish().await.map_err(upload_error),
+                Some(None) => return writer.finish().await.map(ControlFlow::Break).map_err(upload_error),
                 Some(Some(Err(error))) => break read_error(error),
             }
         };
@@ -316,7 +331,8 @@ fn checked_body<E: Send + 'static>(
 }
 
 fn read_error(error: io::Error) -> CoreError {
-    Problem::field("file", format!("Cannot read the file: {error}")).into()
+    let unreadable = |error| Problem::field("file", format!("Cannot read the file: {error}"));
+    error.downcast::<Problem>().unwrap_or_else(unreadable).into()
 }
 
 fn upload_error(error: VaultError) -> CoreError {

@@ -1,8 +1,11 @@
 //! Tables with a header row: CSV, cells copied from a spreadsheet, Markdown and the aligned output of commands.
 
+use super::address_column::{Certainty, certainty, normalize};
 use super::{HostList, new_host};
 use crate::clusters::fleet::normalize_labels;
 use crate::hosts::NewHost;
+use crate::names::SshTarget;
+use crate::reading::Reading;
 use std::cmp::Reverse;
 use std::net::IpAddr;
 
@@ -10,9 +13,6 @@ use std::net::IpAddr;
 const HEADER_SEARCH_ROWS: usize = 10;
 
 // Column titles in order of preference, in lower case and without punctuation.
-const ADDRESS_TITLES: &[&str] =
-    &["ansiblehost", "sshhost", "target", "address", "ip", "ipaddress", "ipaddr", "ipv4", "ipv4address"];
-const FALLBACK_ADDRESS_TITLES: &[&str] = &["privateip", "privateipaddress", "internalip", "ipv6", "ipv6address"];
 /// These columns hold the host name if the table has an address column, and otherwise the address.
 const HOST_TITLES: &[&str] = &["fqdn", "dnsname", "hostname", "host", "server", "node", "machine"];
 const NAME_TITLES: &[&str] = &["name", "alias", "servername", "nodename", "instancename"];
@@ -25,6 +25,7 @@ struct Row {
     cells: Vec<String>,
 }
 
+#[derive(Clone, Copy)]
 struct Columns {
     address: usize,
     name: Option<usize>,
@@ -34,21 +35,17 @@ struct Columns {
 }
 
 impl Columns {
-    /// Finds the columns if `cells` are a header.
-    fn find(cells: &[String]) -> Option<Self> {
+    /// Finds the columns if `cells` are a header. `address` overrides the address column.
+    fn find(cells: &[String], address: Option<usize>) -> Option<Self> {
         let is_data = |cell: &String| cell.contains(['@', '=']) || cell.parse::<IpAddr>().is_ok();
         if is_comment(cells) || cells.iter().any(is_data) {
             return None;
         }
-        let titles: Vec<String> =
-            cells.iter().map(|cell| cell.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "")).collect();
+        let titles: Vec<String> = cells.iter().map(|cell| normalize(cell)).collect();
         let column = |names: &[&str]| names.iter().find_map(|name| titles.iter().position(|title| title == name));
-        let mentions_ip = |cell: &String| cell.split([' ', '_']).any(|word| word.eq_ignore_ascii_case("ip"));
-        let address = column(ADDRESS_TITLES)
-            .or(column(FALLBACK_ADDRESS_TITLES))
-            .or(cells.iter().position(mentions_ip).filter(|_| cells.len() > 1))
-            .or(column(HOST_TITLES))
-            .or(column(NAME_TITLES))?;
+        let best =
+            address_candidates(cells).min().filter(|(certainty, _)| *certainty < Certainty::Unknown || cells.len() > 1);
+        let address = address.or(best.map(|(_, index)| index)).or(column(HOST_TITLES)).or(column(NAME_TITLES))?;
         let name =
             NAME_TITLES.iter().chain(HOST_TITLES).filter_map(|name| column(&[*name])).find(|index| *index != address);
         let columns =
@@ -64,15 +61,22 @@ impl Columns {
 
     fn host(&self, cells: &[String]) -> Result<NewHost, String> {
         let cell = |column: Option<usize>| column.and_then(|index| cells.get(index)).map_or("", String::as_str);
-        let address = cell(Some(self.address));
-        // Address management tools add the prefix length, and spreadsheets may format a port as a decimal number.
-        let address =
-            address.split_once('/').map(|(ip, _)| ip).filter(|ip| ip.parse::<IpAddr>().is_ok()).unwrap_or(address);
+        let address = without_prefix_length(cell(Some(self.address)));
+        // Spreadsheets may format a port as a decimal number.
         let port = cell(self.port).trim_end_matches(".00").trim_end_matches(".0");
         let labels: Vec<String> = cell(self.labels).split([' ', ',', ';', '\n']).map(str::to_owned).collect();
         let host = new_host(address, cell(self.user), port, cell(self.name))?;
         Ok(NewHost { labels: normalize_labels(&labels)?, ..host })
     }
+}
+
+fn address_candidates(titles: &[String]) -> impl Iterator<Item = (Certainty, usize)> {
+    titles.iter().enumerate().filter_map(|(index, title)| Some((certainty(title)?, index)))
+}
+
+/// Address management tools add the prefix length.
+fn without_prefix_length(address: &str) -> &str {
+    address.split_once('/').map(|(ip, _)| ip).filter(|ip| ip.parse::<IpAddr>().is_ok()).unwrap_or(address)
 }
 
 pub(super) struct Table {
@@ -105,16 +109,62 @@ impl Table {
             .take(HEADER_SEARCH_ROWS)
             .enumerate()
             .filter(|(index, row)| has_titles(*index, row))
-            .filter_map(|(index, row)| Some((index, Columns::find(&row.cells)?)))
+            .filter_map(|(index, row)| Some((index, Columns::find(&row.cells, None)?)))
             .min_by_key(|(_, columns)| Reverse(columns.used_indexes().len()))?;
         Some(Self { delimiter, rows, header, columns, unclosed_quote_line })
     }
 
-    pub(super) fn read(&self, list: &mut HostList) {
+    /// The cells of a column below the header.
+    fn column(&self, index: usize) -> impl Iterator<Item = &str> {
+        self.rows[self.header + 1..].iter().filter_map(move |row| row.cells.get(index)).map(String::as_str)
+    }
+
+    /// Settles the columns whose titles are ambiguous.
+    fn choose_columns(&self, list: &mut HostList) -> Result<Columns, String> {
+        let Row { line, cells: titles } = &self.rows[self.header];
+        let has_addresses =
+            |index| self.column(index).any(|cell| SshTarget::parse(without_prefix_length(cell)).is_ok());
+        let mut candidates: Vec<_> = address_candidates(titles).filter(|(_, index)| has_addresses(*index)).collect();
+        let best = candidates.iter().map(|(certainty, _)| *certainty).min();
+        candidates.retain(|(certainty, _)| Some(*certainty) == best || best >= Some(Certainty::Network));
+        let mut indexes: Vec<usize> = candidates.into_iter().map(|(_, index)| index).collect();
+        if best == Some(Certainty::Unknown) {
+            indexes.extend(self.columns.name);
+        }
+        let address = if indexes.len() > 1 {
+            let reading = |index: &usize| {
+                let label = format!("Connect to {} (column {})", titles[*index], index + 1);
+                Reading::new("address_column", index, label)
+            };
+            let cause = "Several columns may hold the address of the host";
+            list.ask(*line, cause, indexes.iter().map(reading).collect())?.parse().ok()
+        } else {
+            indexes.first().copied()
+        };
+        let mut columns = Columns::find(titles, address).unwrap_or(self.columns);
+        if columns.port.is_some_and(|index| self.column(index).any(|port| matches!(port, "2379" | "2380"))) {
+            let readings = [("ignore", "Ignore the port column"), ("ssh", "Use it as the SSH port")];
+            let readings = readings.map(|(value, label)| Reading::new("port_column", value, label));
+            if list.ask(*line, "The port column may hold etcd's port instead of the SSH port", readings.into())?
+                != "ssh"
+            {
+                columns.port = None;
+            }
+        }
+        Ok(columns)
+    }
+
+    pub(super) fn read(mut self, list: &mut HostList) {
+        match self.choose_columns(list) {
+            Ok(columns) => self.columns = columns,
+            Err(cause) => return list.errors.push((self.rows[self.header].line, cause)),
+        }
         let titles = &self.rows[self.header].cells;
+        let titled_columns = titles.iter().rposition(|title| !title.is_empty()).map_or(0, |last| last + 1);
         for (index, Row { line, cells }) in self.rows.iter().enumerate() {
             // In a space-separated table, a missing cell shifts the cells after it into the wrong columns.
-            let is_misaligned = cells.iter().skip(titles.len()).any(|cell| !cell.is_empty())
+            let is_misaligned = (cells.len() > titles.len()
+                && cells.iter().skip(titled_columns).any(|cell| !cell.is_empty()))
                 || (self.delimiter == ' ' && cells.len() < titles.len());
             if index < self.header {
                 list.skip(*line, "The row is above the header");
@@ -169,6 +219,7 @@ fn split_rows(text: &str, delimiter: char) -> (Vec<Row>, Option<usize>) {
                 quoted = chars.next_if_eq(&'"').is_some();
                 cell.extend(quoted.then_some('"'));
             }
+            '\\' if delimiter == '|' && chars.next_if_eq(&'|').is_some() => cell.push('|'),
             '"' if cell.trim().is_empty() => quoted = true,
             _ if quoted || (c != delimiter && c != '\n') => cell.push(c),
             // `# name address` is a comment, not a header with a column of row numbers.

@@ -1,3 +1,4 @@
+mod ambiguity;
 mod formats;
 
 use super::*;
@@ -5,7 +6,11 @@ use proptest::prelude::*;
 
 /// Parses `text` and formats each host as `user@address:port name labels`.
 fn hosts(text: &str) -> Vec<String> {
-    let list = HostList::parse(text);
+    hosts_with(text, &[])
+}
+
+fn hosts_with(text: &str, readings: &[Reading]) -> Vec<String> {
+    let list = HostList::parse_with(text, readings);
     assert_eq!(list.errors, [], "{text}");
     let describe = |(_, host): &(usize, NewHost)| {
         let SshTarget { user, address, port } = SshTarget::parse(&host.target).expect("a valid target");

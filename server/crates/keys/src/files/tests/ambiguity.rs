@@ -1,17 +1,102 @@
-//! Files that can be read in more than one way.
+//! Files that can be read in more than one way, and similar files that cannot.
 
 use super::*;
 use ImportFormat::{Csv, Env, Etcdctl, Json, JsonMap, Ndjson, Properties, Yaml};
-use ParseWarningKind::{Ambiguous, Ignored, Incomplete};
+use ImportSwitch::*;
+use ParseWarningKind::Ignored;
+
+#[test]
+fn backslashes_that_may_belong_to_a_path_raise_a_question() {
+    for (literal, unescaped) in [
+        (r"C:\new\reports", "C:\new\reports"),
+        (r"C:\temp", "C:\temp"),
+        (r"C:\Program Files\nodejs", "C:\\Program Files\nodejs"),
+        (r"CORP\nina", "CORP\nina"),
+        (r"\\nas\share", r"\nas\share"),
+        (r".\run", ".\run"),
+    ] {
+        assert_asks(format!("DIR=\"{literal}\""), LiteralBackslashes, &[&[("DIR", literal)], &[("DIR", unescaped)]]);
+    }
+    assert_asks(r#"DIR="C:\data\""#, LiteralBackslashes, &[&[("DIR", r"C:\data\")]]);
+    assert_asks(r"a.dir=C:\data", LiteralBackslashes, &[&[("a.dir", r"C:\data")], &[("a.dir", "C:data")]]);
+    assert_asks(r"a.dir=C:\new", LiteralBackslashes, &[&[("a.dir", r"C:\new")], &[("a.dir", "C:\new")]]);
+    assert_asks(r"a.dir=C:\users", LiteralBackslashes, &[&[("a.dir", r"C:\users")]]);
+    assert_asks("a.d=C:\\\nb=1", LiteralBackslashes, &[&[("a.d", "C:\\"), ("b", "1")], &[("a.d", "C:b=1")]]);
+    assert_asks("A=a,\\\nb=2\n", LiteralBackslashes, &[&[("A", "a,\\"), ("b", "2")], &[("A", "a,b=2")]]);
+}
+
+#[test]
+fn ordinary_backslashes_need_no_question() {
+    for (written, value) in [
+        (r#""-----BEGIN KEY-----\nabc\n-----END KEY-----""#, "-----BEGIN KEY-----\nabc\n-----END KEY-----"),
+        (r#""Hello\nWorld""#, "Hello\nWorld"),
+        (r#""line one\nline two""#, "line one\nline two"),
+        (r#""C:\\new\\reports""#, r"C:\new\reports"),
+        (r#""C:\data""#, r"C:\data"),
+        (r"'C:\new'", r"C:\new"),
+        (r"C:\new\", r"C:\new\"),
+        ("5\"", "5\""),
+    ] {
+        assert_reads(format!("A={written}\n"), AUTO, Env, &[("A", value)], &[]);
+    }
+    assert_reads(r"a.dir=C\:\\new", AUTO, Properties, &[("a.dir", r"C:\new")], &[]);
+}
+
+#[test]
+fn quotes_that_may_be_text_raise_a_question() {
+    assert_asks("A=--name=\"x\"", LiteralQuotes, &[&[("A", "--name=\"x\"")], &[("A", "--name=x")]]);
+    assert_asks(r"A=my\ app", LiteralQuotes, &[&[("A", r"my\ app")], &[("A", "my app")]]);
+    assert_asks("key\tvalue\n/a\t\"x\" or \"y\"\n", LiteralQuotes, &[&[("/a", "\"x\" or \"y\"")]]);
+    assert_refused("key,value\n/a,\"{\"secret\":1}\"\n", "Line 2: a quoted cell continues after its closing quote");
+}
+
+#[test]
+fn a_file_that_may_be_env_or_properties_raises_a_question() {
+    for file in ["a.b=80 # web\n", "a.b=\"80\"\n"] {
+        assert_eq!(offered_readings(file, "Line 1: quotes and text after #"), ["format=properties", "format=env"]);
+        assert_reads(file, Env.into(), Env, &[("a.b", "80")], &[]);
+        assert!(parse(file.as_bytes(), "app.properties", AUTO).unwrap().0[0].value == file[4..].trim().as_bytes());
+    }
+    assert_reads("export a.b=80 # web\n", AUTO, Env, &[("a.b", "80")], &[]);
+}
+
+#[test]
+fn markdown_cells_keep_their_escaped_pipes() {
+    for file in
+        ["| key | value |\n|---|---|\n| /a | a \\| b |\n| /b | |\n", "key|value\r\n-|-\r\n/a|a \\| b\r\n/b|\r\n"]
+    {
+        assert_reads(file, AUTO, Csv, &[("/a", "a | b"), ("/b", "")], &[]);
+    }
+    assert_reads("|key|value|\n|:-|-:|\n|/a|\"x\"|\n", AUTO, Csv, &[("/a", "\"x\"")], &[]);
+    for row in ["| /a | secret | b |", "| /a | secret | b", "| /a | secret || |"] {
+        assert_refused(format!("| key | value |\n|---|---|\n{row}\n"), "Line 3: expected 3 cells");
+    }
+    let file = "| key | value |\n|---|---|\n| `/a` | x\\_y |\n";
+    assert_asks(file, LiteralMarkup, &[&[("`/a`", r"x\_y")], &[("/a", "x_y")]]);
+}
+
+#[test]
+fn a_delimiter_within_a_value_never_cuts_the_value() {
+    assert_refused("key,value,note\n/a,secret,2,\n", "Line 2: expected 3 cells but found 4");
+    assert_refused("key;value;\n/a;secret;2;\n", "Line 2: expected 3 cells but found 4");
+    assert_refused("key,value,Value\n/a,secret,2\n", "several key or value columns");
+}
 
 #[test]
 fn csv_import_trims_column_padding_but_keeps_spaces_inside_quotes() {
-    let file = "\"key\", \"value\"\n/a, \" x, \"\"y\"\"\"\n/b, 5\" disk\n/c, 3\n";
-    assert_reads(file, AUTO, Csv, &[("/a", " x, \"y\""), ("/b", "5\" disk"), ("/c", "3")], &[]);
-    assert_reads("| key | value |\n|:-|-:|\n| /a | \"x\" |\n", AUTO, Csv, &[("/a", "\"x\"")], &[]);
+    let file = "\"key\", \"value\"\n/a, \" x, \"\"y\"\" \" \n/b, 5\" disk \n/c, 3\n";
+    assert_reads(file, AUTO, Csv, &[("/a", " x, \"y\" "), ("/b", "5\" disk"), ("/c", "3")], &[]);
+    assert_reads("key,value\n/a,\" 1\r\"\r\n/b,2\r\n", AUTO, Csv, &[("/a", " 1\r"), ("/b", "2")], &[]);
     for file in ["key,value\n/a, 1\n", "key,value\r\n/a, 1\r\n"] {
-        assert_reads(file, AUTO, Csv, &[("/a", " 1")], &[Ambiguous]);
+        assert_asks(file, TrimSpaces, &[&[("/a", "1")], &[("/a", " 1")]]);
     }
+}
+
+#[test]
+fn a_row_that_may_be_a_header_raises_a_question() {
+    assert_asks("db.host,db1\ndb.port,1\n", Header, &[&[("db.port", "1")], &[("db.host", "db1"), ("db.port", "1")]]);
+    assert_asks("version,3\n/a,1\n", Header, &[&[("/a", "1")], &[("version", "3"), ("/a", "1")]]);
+    assert_asks("a,1\nname,value\nb,2\n", Header, &[&[("b", "2")], &[("a", "1"), ("name", "value"), ("b", "2")]]);
 }
 
 #[test]
@@ -19,7 +104,8 @@ fn each_reason_for_skipping_rows_is_reported() {
     let file = "key,value\n/app/host,db1\n# note\n\u{feff}key,value\n/app/port,5432\n# end\n";
     assert_reads(file, AUTO, Csv, APP_PAIRS, &[Ignored, Ignored]);
     assert_reads("# note\n/app/host,db1\n/app/port,5432\n", AUTO, Csv, APP_PAIRS, &[Ignored]);
-    assert_reads("key,value\n#general,1\n", AUTO, Csv, &[("#general", "1")], &[Ambiguous]);
+    assert_asks("key,value\n#general,1\n", Comments, &[&[], &[("#general", "1")]]);
+    assert_reads("value,key\n#fff,/color\n", AUTO, Csv, &[("/color", "#fff")], &[]);
 }
 
 #[test]
@@ -29,17 +115,29 @@ fn csv_is_detected_even_if_the_first_key_contains_a_space() {
 }
 
 #[test]
-fn import_warns_if_a_value_may_contain_an_inline_comment_or_a_line_continuation() {
-    assert_reads("a.b=80 # web\n", AUTO, Properties, &[("a.b", "80 # web")], &[Ambiguous]);
-    assert_reads("export a.b=80 # web\n", AUTO, Env, &[("a.b", "80")], &[]);
-    assert_reads("A=a=1,\\\nb=2\n", AUTO, Env, &[("A", "a=1,\\"), ("b", "2")], &[Ambiguous]);
+fn a_structure_that_may_be_one_value_raises_a_question() {
+    for file in [r#"{"/a":{"x":1.10,"y":["1",null]}}"#, "/a:\n  x: 1.10\n  y: ['1', ~]\n"] {
+        let keys = [("/a/x", "1.10"), ("/a/y/0", "1"), ("/a/y/1", "")];
+        assert_asks(file, Flatten, &[&keys, &[("/a", r#"{"x":1.10,"y":["1",null]}"#)]]);
+    }
+    assert_asks("db:\n  hosts: [a]\n", Flatten, &[&[("/db/hosts/0", "a")], &[("/db/hosts", r#"["a"]"#)]]);
+}
+
+#[test]
+fn lines_that_may_not_be_keys_and_values_need_a_confirmation() {
+    assert_asks("/a\n/b\n/c\n/d\n", LinePairs, &[&[("/a", "/b"), ("/c", "/d")]]);
+    assert_asks("foo\nbar\n", LinePairs, &[&[("foo", "bar")]]);
+    assert_asks("/b\n1\n/a\n2\n", LinePairs, &[&[("/b", "1"), ("/a", "2")]]);
+    assert_asks("/a\nx\r\n", TrimSpaces, &[&[("/a", "x")], &[("/a", "x\r")]]);
 }
 
 #[test]
 fn etcdctl_json_record_is_base64_decoded_only_if_its_key_is_base64() {
     let record = |key: &str| format!(r#"{{"key":"{key}","create_revision":2,"value":"YQ=="}}"#);
     assert_reads(record("/app/abc"), AUTO, Ndjson, &[("/app/abc", "YQ==")], &[]);
-    assert_reads(record("AAE="), AUTO, Etcdctl, &[("\0\u{1}", "a")], &[Ambiguous]);
+    assert_eq!(offered_readings(record("AAE="), "already be decoded"), ["format=etcdctl", "format=json"]);
+    assert_reads(record("AAE="), Etcdctl.into(), Etcdctl, &[("\0\u{1}", "a")], &[]);
+    assert_reads(record("AAE="), Json.into(), Json, &[("AAE=", "YQ==")], &[]);
 }
 
 #[test]
@@ -52,9 +150,11 @@ fn name_field_is_used_as_the_key_only_if_a_record_has_no_key_field() {
 }
 
 #[test]
-fn import_of_a_v2_listing_warns_about_ignored_ttls_and_missing_directory_contents() {
-    let file =
-        r#"{"action":"get","node":{"dir":true,"nodes":[{"key":"/a","value":"1","ttl":5},{"key":"/b","dir":true}]}}"#;
-    assert_reads(file, AUTO, JsonMap, &[("/a", "1")], &[Ignored, Incomplete]);
+fn expiring_keys_and_incomplete_listings_raise_a_question() {
+    let v2 = |node| format!(r#"{{"action":"get","node":{{"dir":true,"nodes":[{{"key":"/a","value":"1"}},{node}]}}}}"#);
+    let expiring = v2(r#"{"key":"/b","value":"2","ttl":5}"#);
+    assert_asks(expiring, ExpiringKeys, &[&[("/a", "1"), ("/b", "2")], &[("/a", "1")]]);
+    assert_asks(v2(r#"{"key":"/b","dir":true}"#), Partial, &[&[("/a", "1")]]);
+    assert_asks(r#"{"kvs":[{"key":"L2E=","value":"MQ=="}],"more":true}"#, Partial, &[&[("/a", "1")]]);
     assert_reads(r#"{"action":"x","node":{"id":1}}"#, AUTO, JsonMap, &[("/action", "x"), ("/node/id", "1")], &[]);
 }

@@ -1,7 +1,6 @@
 //! Tests with the sample files in `tests/cases`, which come from other tools and are easy to misread.
 
 use super::*;
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
@@ -20,7 +19,7 @@ fn encoding_variants(file: &[u8]) -> Vec<Vec<u8>> {
         let crlf = text.replace("\r\n", "\n").replace('\n', "\r\n");
         let with_bom = format!("\u{feff}{crlf}");
         let utf16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        all.extend([gzip(&utf16), utf16[2..].to_vec(), utf16]);
+        all.extend([gzip(&utf16), utf16]);
         all.push(with_bom.encode_utf16().flat_map(u16::to_be_bytes).collect());
         all.extend([gzip(file), crlf.into_bytes(), with_bom.into_bytes()]);
     }
@@ -53,7 +52,7 @@ fn sample_files_parse_in_every_encoding_with_or_without_a_file_name() {
 
 #[test]
 fn hand_edited_and_converted_files_give_the_expected_keys() {
-    use ParseWarningKind::{Ambiguous, Ignored};
+    use ParseWarningKind::Ignored;
     for (name, warning) in [
         ("app.env.local", None),
         ("cat-two.csv", Some(Ignored)),
@@ -64,7 +63,6 @@ fn hand_edited_and_converted_files_give_the_expected_keys() {
         ("markdown.md", None),
         ("name-value.json", None),
         ("shell-quote.env", None),
-        ("space-after-comma.csv", Some(Ambiguous)),
         ("space-quoted.csv", None),
         ("v2.json", None),
     ] {
@@ -90,10 +88,17 @@ fn ambiguous_and_unsupported_files_are_refused_with_the_cause() {
 }
 
 #[test]
-fn files_without_values_cause_a_warning() {
-    let (pairs, warning) = ([("/app/host", ""), ("/app/port", "")], [ParseWarningKind::NoValues]);
-    assert_reads(read_case_file("etcdctl-keys-only.txt"), AUTO, ImportFormat::EtcdctlSimple, &pairs, &warning);
-    assert_reads(read_case_file("etcdctl-keys-only-json.json"), AUTO, ImportFormat::Etcdctl, &pairs, &warning);
+fn files_without_values_need_a_confirmation() {
+    for name in ["etcdctl-keys-only.txt", "etcdctl-keys-only-json.json"] {
+        assert_asks(read_case_file(name), ImportSwitch::EmptyValues, &[&[("/app/host", ""), ("/app/port", "")]]);
+        assert!(parse(&read_case_file(name), name, answer(ImportSwitch::EmptyValues, false)).is_err());
+    }
+}
+
+#[test]
+fn spaces_after_every_comma_raise_a_question() {
+    let readings: [&[_]; 2] = [&[("/app/a", "1"), ("/app/b", "2")], &[("/app/a", " 1"), ("/app/b", " 2")]];
+    assert_asks(read_case_file("import/space-after-comma.csv"), ImportSwitch::TrimSpaces, &readings);
 }
 
 #[test]
@@ -105,10 +110,17 @@ fn hex_encoded_file_is_decoded_and_its_encoding_is_reported() {
 }
 
 #[test]
-fn import_warns_about_base64_unless_decoding_is_enabled() {
+fn import_asks_whether_to_decode_base64() {
     let (file, encoded) =
         (read_case_file("jq-key-value.ndjson"), [("L2FwcC9ob3N0", "ZGIx"), ("L2FwcC9wb3J0", "NTQzMg==")]);
-    assert_reads(&file, AUTO, ImportFormat::Ndjson, &encoded, &[ParseWarningKind::Base64]);
+    assert_eq!(offered_readings(&file, "look like base64"), ["decode=base64", "decode=none"]);
+    assert_reads(
+        &file,
+        ImportOptions { decode: Some(ImportDecoding::None), ..AUTO },
+        ImportFormat::Ndjson,
+        &encoded,
+        &[],
+    );
     assert_reads(
         &file,
         ImportOptions { decode: Some(ImportDecoding::Base64), ..AUTO },
@@ -121,18 +133,11 @@ fn import_warns_about_base64_unless_decoding_is_enabled() {
 }
 
 #[test]
-fn import_warns_about_backslash_escapes_in_keys_unless_literal_mode_is_enabled() {
+fn import_asks_about_backslashes_in_keys() {
     for (name, unescaped, literal) in [
         ("backslash-n.ndjson", "/paths/C:\temp\new", r"/paths/C:\temp\new"),
         ("backslash-x.ndjson", "/builds/wind", r"/builds/win\x64"),
     ] {
-        assert_reads(
-            read_case_file(name),
-            AUTO,
-            ImportFormat::Ndjson,
-            &[(unescaped, "1")],
-            &[ParseWarningKind::Backslash],
-        );
-        assert_reads(read_case_file(name), LITERAL_BACKSLASHES, ImportFormat::Ndjson, &[(literal, "1")], &[]);
+        assert_asks(read_case_file(name), ImportSwitch::LiteralBackslashes, &[&[(literal, "1")], &[(unescaped, "1")]]);
     }
 }

@@ -2,7 +2,8 @@
 
 use super::*;
 use ImportFormat::{Consul, Csv, Env, Etcdctl, EtcdctlSimple, Json, JsonMap, Ndjson, Properties, Tsv, Yaml};
-use ParseWarningKind::{Ambiguous, Backslash, Charset, Flattened, Ignored, Incomplete, LargeValue};
+use ImportSwitch::{Flatten, LinePairs, Partial};
+use ParseWarningKind::{Ignored, LargeValue};
 
 #[test]
 fn unknown_files_are_refused() {
@@ -22,7 +23,13 @@ fn the_selected_format_overrides_detection() {
     assert_reads(file, JsonMap.into(), JsonMap, &[("key", "a"), ("value", "b")], &[]);
     assert_reads("A=1 # note", AUTO, Env, &[("A", "1")], &[]);
     assert_reads("A=1 # note", Properties.into(), Properties, &[("A", "1 # note")], &[]);
-    assert_reads("/a\n1\nb c\n2\n", EtcdctlSimple.into(), EtcdctlSimple, &[("/a", "1"), ("b c", "2")], &[Ambiguous]);
+    assert_reads(
+        "/a\n1\nb c\n2\n",
+        ImportOptions::from(EtcdctlSimple).with(LinePairs, true),
+        EtcdctlSimple,
+        &[("/a", "1"), ("b c", "2")],
+        &[],
+    );
 }
 
 #[test]
@@ -50,9 +57,9 @@ fn json_and_yaml_scalars_are_imported_verbatim() {
 #[test]
 fn import_flattens_nested_json_and_yaml_into_slash_separated_keys() {
     let pairs = [("/name", "x"), ("/db/hosts/0", "a"), ("/db/hosts/1", "b"), ("/db/tags", "[]")];
-    assert_reads(r#"{"name":"x","db":{"hosts":["a","b"],"tags":[]}}"#, AUTO, JsonMap, &pairs, &[Flattened]);
-    assert_reads("name: x\ndb:\n  hosts: [a, b]\n  tags: []\n", AUTO, Yaml, &pairs, &[Flattened]);
-    assert_reads("/app/:\n  host: db1\n  /port: 5432\n", AUTO, Yaml, APP_PAIRS, &[Flattened]);
+    assert_reads(r#"{"name":"x","db":{"hosts":["a","b"],"tags":[]}}"#, answer(Flatten, true), JsonMap, &pairs, &[]);
+    assert_reads("name: x\ndb:\n  hosts: [a, b]\n  tags: []\n", answer(Flatten, true), Yaml, &pairs, &[]);
+    assert_reads("/app/:\n  host: db1\n  /port: 5432\n", answer(Flatten, true), Yaml, APP_PAIRS, &[]);
     assert_reads(
         r#"{"header":{"title":"x"},"count":1}"#,
         AUTO,
@@ -77,10 +84,10 @@ fn import_reads_etcdctl_json_streams_consul_json_and_key_value_arrays() {
     assert_reads(kv.repeat(2), AUTO, Etcdctl, &[("/a", "1"); 2], &[]);
     assert_reads(
         format!("{{\"kvs\":[{kv}],\"more\":true}}\n").repeat(2),
-        AUTO,
+        answer(Partial, true),
         Etcdctl,
         &[("/a", "1"); 2],
-        &[Incomplete],
+        &[],
     );
     let api = r#"[{"LockIndex":0,"Key":"app/","Flags":0,"Value":null},{"Key":"app/a","Flags":0,"Value":"MQ=="}]"#;
     assert_reads(api, AUTO, Consul, &[("app/", ""), ("app/a", "1")], &[]);
@@ -93,7 +100,7 @@ fn list_of_records_is_unwrapped_but_a_document_with_a_list_is_not() {
     for file in [format!(r#"{{"total": 1, "list": {route}}}"#), format!(r#"{{"list":{route},"total":1}}"#)] {
         assert_reads(file, AUTO, Json, &[("/apisix/routes/1", r#"{"uri": "/"}"#)], &[]);
     }
-    assert_reads(r#"{"list": [{"port": 1}]}"#, AUTO, JsonMap, &[("/list/0/port", "1")], &[Flattened]);
+    assert_reads(r#"{"list": [{"port": 1}]}"#, answer(Flatten, true), JsonMap, &[("/list/0/port", "1")], &[]);
 }
 
 #[test]
@@ -113,8 +120,6 @@ fn csv_and_tsv_exports_from_spreadsheets_are_parsed() {
     assert_reads("Export: May,\n\nkey,value\n/app/host,db1\n/app/port,5432\n", AUTO, Csv, APP_PAIRS, &[Ignored]);
     assert_reads("note,key,value\nx,/app/host,db1\n,/app/port,5432\n", AUTO, Csv, APP_PAIRS, &[Ignored]);
     assert_reads("key,value\nC:\\new,\"a,\"\"b\"\"\nc\"\n", AUTO, Csv, &[("C:\\new", "a,\"b\"\nc")], &[]);
-    assert_reads("db.host,db1\n", AUTO, Csv, &[("db.host", "db1")], &[Ambiguous]);
-    assert_reads(b"key,value\n/city,K\xf6ln\n", AUTO, Csv, &[("/city", "Köln")], &[Charset]);
     assert_refused("key,value\n/a,secret,2\n", "Line 2: expected 2 cells but found 3");
     assert_refused("key,value\n/a,\"secret\n/b,2\n", "Line 2: a quoted cell has no closing quote");
 }
@@ -128,12 +133,10 @@ fn value_resembling_a_csv_header_is_not_detected_as_csv() {
 
 #[test]
 fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
-    let file = "# note\nexport A=1 # note\nB = 'x # \\n'\nC=\"a\\n\\\"b\\\"\nc\"\nD=$HOME#1\nE=\nF=a=b\n";
-    let pairs = [("A", "1"), ("B", "x # \\n"), ("C", "a\n\"b\"\nc"), ("D", "$HOME#1"), ("E", ""), ("F", "a=b")];
+    let file = "# note\nexport A=1 # note\nB = 'x # \\n'\nC=\"a\\n \\\"b\\\"\nc\"\nD=$HOME#1\nE=\nF=a=b\n";
+    let pairs = [("A", "1"), ("B", "x # \\n"), ("C", "a\n \"b\"\nc"), ("D", "$HOME#1"), ("E", ""), ("F", "a=b")];
     assert_reads(file, AUTO, Env, &pairs, &[]);
     assert_reads("/app/host=db1\n/app/port=5432\n", AUTO, Env, APP_PAIRS, &[]);
-    assert_reads(r#"DIR="C:\temp""#, AUTO, Env, &[("DIR", "C:\temp")], &[Backslash]);
-    assert_reads(r#"DIR="C:\temp""#, LITERAL_BACKSLASHES, Env, &[("DIR", r"C:\temp")], &[]);
     assert_refused("A=1\nsecret\n", "Line 2: expected NAME=value");
     for value in [r#""{"secret":1}""#, "'secret' word", "'secret';"] {
         assert_refused(format!("A=1\nB={value}\n"), "Line 2: unexpected text after the closing quote");
@@ -145,9 +148,6 @@ fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
 fn properties_files_are_parsed_with_java_escapes_and_line_continuations() {
     let file = "! note\na.b = 1\nc: x\\\n   y\nd\\ e\\:f 2\ng=\\u00e9\\ud83d\\udd11\\\\\n";
     assert_reads(file, AUTO, Properties, &[("a.b", "1"), ("c", "xy"), ("d e:f", "2"), ("g", "é🔑\\")], &[]);
-    assert_reads(r"a.dir=C:\data", AUTO, Properties, &[("a.dir", "C:data")], &[Backslash]);
-    assert_reads(r"a.dir=C:\data\", LITERAL_BACKSLASHES, Properties, &[("a.dir", r"C:\data\")], &[]);
-    assert_reads("a.b=\"1\"", AUTO, Properties, &[("a.b", "\"1\"")], &[Ambiguous]);
     assert_refused("a.b=1\nsecret\n", "Line 2: expected name=value");
     assert_eq!(parse(b"a: 1", "app.properties", AUTO).unwrap().1.format, Properties);
 }
@@ -158,10 +158,7 @@ fn plain_etcdctl_output_is_not_mistaken_for_the_format_of_its_values() {
         assert_reads(format!("/a\n{value}\n"), AUTO, EtcdctlSimple, &[("/a", value)], &[]);
     }
     assert_reads("/a b,c\n1\n", AUTO, EtcdctlSimple, &[("/a b,c", "1")], &[]);
-    assert_reads("/a\n/b\n/c\n/d\n", AUTO, EtcdctlSimple, &[("/a", "/b"), ("/c", "/d")], &[Ambiguous]);
-    assert_reads("/a\nx\r\n", AUTO, EtcdctlSimple, &[("/a", "x\r")], &[Ambiguous]);
     assert_reads("/app/host\ndb1\n/app/port\r\n5432\r\n \n", AUTO, EtcdctlSimple, APP_PAIRS, &[]);
-    assert_reads("foo\nbar\n", AUTO, EtcdctlSimple, &[("foo", "bar")], &[Ambiguous]);
     assert_refused("/a\n1\n/secret\n", "Line 3: the last key has no value line");
 }
 

@@ -34,8 +34,8 @@ fn yaml_aliases_that_recurse_or_exceed_the_expansion_limits_are_refused() {
 fn import_refuses_documents_that_nest_too_deeply_or_flatten_to_oversized_keys() {
     assert_refused(format!("{}1{}", "{\"a\":".repeat(50_000), "}".repeat(50_000)), "levels deep");
     assert_refused(format!("a: {}", "[".repeat(50_000)), "recursion limit");
-    assert_refused(format!("{{\"{}\":[{}0]}}", "k".repeat(4000), "0,".repeat(100_000)), EXPANSION_ERROR);
-    assert_refused(format!("{{\"{}\":[0]}}", "k".repeat(5000)), "the key is longer");
+    assert_refused(format!("{{\"{}\":{{{}\"a\":0}}}}", "k".repeat(4000), "\"a\":0,".repeat(100_000)), EXPANSION_ERROR);
+    assert_refused(format!("{{\"{}\":{{\"a\":0}}}}", "k".repeat(5000)), "the key is longer");
 }
 
 #[test]
