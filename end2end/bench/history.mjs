@@ -39,7 +39,7 @@ async function startSite(factor) {
   const options = { dataDir, port: await anyPort(), args: ["--etcd-download-url", MIRROR], log: process.env.BENCH_LOG ? "inherit" : "ignore" };
 
   const empty = await startConsole(options), api = new Api(empty.url, token);
-  await api.run("adopt_cluster", { name: "bench", endpoint: etcd.client });
+  await api.run("adopt_cluster", { name: "bench", endpoint: etcd.client, daily_backup: false });
   const { id } = await api.healthy("bench", 1);
   // The host only needs a history, so its port is closed.
   await api.post("/hosts", { hosts: [{ target: `ops@127.0.0.1:${await anyPort()}`, name: "bench" }] });

@@ -88,7 +88,7 @@ async function adopted(etcd, size, use) {
   try {
     const server = await startConsole({ dataDir, log: "ignore" });
     try {
-      await new Api(server.url, token).run("adopt_cluster", { name: "bench", endpoint: etcd.client });
+      await new Api(server.url, token).run("adopt_cluster", { name: "bench", endpoint: etcd.client, daily_backup: false });
       await until("the first listing of the keys", 120, () => hasListedKeys(dataDir), 1000);
     } finally {
       await server.stop();

@@ -103,7 +103,7 @@ async function onLoopback() {
   try {
     const api = new Api(server.url, token);
     await fill(etcd.client, MB);
-    await api.run("adopt_cluster", { name: "bench", endpoint: etcd.client });
+    await api.run("adopt_cluster", { name: "bench", endpoint: etcd.client, daily_backup: false });
     const { id } = await api.healthy("bench", 1);
     const pid = server.child.pid;
     // Before the first one: what a snapshot leaves allocated is no idle memory.

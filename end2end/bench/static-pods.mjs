@@ -49,7 +49,7 @@ const verified = (api, snapshot) =>
  */
 const withCluster = (use) =>
   withConsole(MEMBERS, async (/** @type {{api: Api, hosts: {id: string}[]}} */ { api, hosts }) => {
-    await api.run("adopt_cluster", { name: "bench", host: hosts[0].id, credentials_from_host: true });
+    await api.run("adopt_cluster", { name: "bench", host: hosts[0].id, credentials_from_host: true, daily_backup: false });
     return use(api, (await api.healthy("bench", 3)).id);
   });
 

@@ -179,7 +179,7 @@ export class Api {
 /** The parameters of an install on registered hosts, from the lab's mirror. */
 export function installParams(name, hosts) {
   const members = hosts.map((host) => ({ host: host.id, name: host.name }));
-  return { name, members, version: "3.5.16", download_url: MIRROR };
+  return { name, members, version: "3.5.16", download_url: MIRROR, scheme: "http", daily_backup: false };
 }
 
 /** The rows of a list answer: bare, or the one array in its page object. */

@@ -19,7 +19,7 @@ export class Cluster {
 
     if (adopted) {
       run(`${TOP}end2end/lab/layouts.sh`, [`yaml+v${model.version}`, ...model.members.map(String)]);
-      await api.run("adopt_cluster", { name: NAME, host: members[0].id });
+      await api.run("adopt_cluster", { name: NAME, host: members[0].id, daily_backup: false });
     } else {
       await api.install(NAME, members, { version: model.version, quota: String(model.settings.quota) });
     }

@@ -142,7 +142,7 @@ async function pausedInstall() {
   await until("host keys", 30, async () => (await api.get(`/hosts/${id}`)).trust.offered.length > 0);
   await api.post(`/hosts/${id}/trust`, { fingerprints: fingerprints(1) });
   await api.post(`/hosts/${id}/facts`);
-  const params = { name: "billing", members: [{ host: id, address: addressOf(1) }], version: "3.5.16", download_url: MIRROR };
+  const params = { name: "billing", members: [{ host: id, address: addressOf(1) }], version: "3.5.16", download_url: MIRROR, scheme: "http", daily_backup: false };
   return pause("install_cluster", params, 4, () => {
     relay.close();
     // The console's ssh connection outlives it.
@@ -164,7 +164,7 @@ try {
   await restart();
   const totpKey = await enrolSecondFactor("operator");
   await until("etcd", 30, () => fetch(`${etcdUrl}/health`).then((response) => response.ok, () => false));
-  await api.run("adopt_cluster", { name: "orders", endpoint: etcdUrl });
+  await api.run("adopt_cluster", { name: "orders", endpoint: etcdUrl, daily_backup: false });
   const { id: cluster } = await api.healthy("orders", 1);
   const keys = `/clusters/${cluster}/keys`;
 

@@ -12,7 +12,7 @@ test("an alert is counted, filtered and silenced, and links to its fix", async (
   const etcd = await startEtcd({ flags: ["--quota-backend-bytes", "500000"] });
 
   try {
-    await api.run("adopt_cluster", { name: "orders", endpoint: etcd.client });
+    await api.run("adopt_cluster", { name: "orders", endpoint: etcd.client, daily_backup: false });
     const overQuota = JSON.stringify({ key: btoa("a"), value: btoa("x".repeat(600_000)) });
     await fetch(`${etcd.client}/v3/kv/put`, { method: "POST", body: overQuota });
     await open(page, `${server.url}/login`);

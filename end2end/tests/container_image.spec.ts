@@ -88,7 +88,7 @@ test("the container runs without root, reports its health, and keeps its data wh
   const token = sh("podman exec quorate quorate token create --name test --role admin --destructive | tail -1");
   const api = new SelfSignedApi(request, new URL(link).origin, token);
   const [registered] = await api.addLabHosts([host.number]);
-  await api.run("adopt_cluster", { name: "kept", host: registered.id });
+  await api.run("adopt_cluster", { name: "kept", host: registered.id, daily_backup: false });
   const snapshot = await takeSnapshot(api, (await api.healthy("kept", 1)).id);
   const expectData = async () => {
     await expectHealthy();

@@ -29,7 +29,7 @@ test("no conflict is saved, a key that never was stays so, and one that no row s
     for (let first = 0; first < MANY; first += 100) {
       await put(Array.from({ length: 100 }, (_, n) => [`/blind/${String(first + n).padStart(3, "0")}`, "x"]));
     }
-    await server.api.run("adopt_cluster", { name: "edges", endpoint: etcd.client });
+    await server.api.run("adopt_cluster", { name: "edges", endpoint: etcd.client, daily_backup: false });
     ({ id: cluster } = await server.api.healthy("edges", 1));
     await rules([{ cluster, prefix: "/blind/", read: false, write: false, delete: true }]);
     await logIn(page, admin);
@@ -178,7 +178,7 @@ test("CRLF text is edited as text and keeps its line endings, also through a mer
   let cluster: string | undefined;
   try {
     await kv("put", { value: base64("a=1\r\nb=2\r\nc=3\r\n") });
-    await server.api.run("adopt_cluster", { name: "crlf", endpoint: etcd.client });
+    await server.api.run("adopt_cluster", { name: "crlf", endpoint: etcd.client, daily_backup: false });
     ({ id: cluster } = await server.api.healthy("crlf", 1));
     await logIn(page, server.logins.admin);
     await open(page, `/clusters/${cluster}/keys?key=/app.ini`);

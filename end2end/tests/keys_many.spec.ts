@@ -97,7 +97,7 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
   const ids: string[] = [];
   try {
     const adopt = async (cluster: string, client: string) => {
-      await server.api.run("adopt_cluster", { name: cluster, endpoint: client });
+      await server.api.run("adopt_cluster", { name: cluster, endpoint: client, daily_backup: false });
       ids.push((await server.api.healthy(cluster, 1)).id);
     };
     await adopt("many", etcd.client);

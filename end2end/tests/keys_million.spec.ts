@@ -64,7 +64,7 @@ test("a million keys are indexed, scrolled through, searched and linked to @soak
   let id: string | undefined;
   try {
     await seed("seed", etcd.client, COUNT);
-    await server.api.run("adopt_cluster", { name: "million", endpoint: etcd.client });
+    await server.api.run("adopt_cluster", { name: "million", endpoint: etcd.client, daily_backup: false });
     ({ id } = await server.api.healthy("million", 1));
     await logIn(page, server.logins.operator);
     await open(page, `/clusters/${id}/keys`);

@@ -98,9 +98,9 @@ test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ 
   await open(page, `/snapshots/${snapshot.id}`);
   await page.getByRole("link", { name: "Restore to new cluster…" }).click();
   await expect(page.getByLabel("Cluster name")).toHaveValue("demo-restored");
-  await expect(page.getByRole("radio", { name: "Do not bump" })).toBeChecked();
+  await expect(page.locator("summary", { hasText: "Revision bump" })).toContainText("automatic");
   await page.getByRole("checkbox", { name: wipedHosts[1].name }).check();
-  await page.getByRole("checkbox", { name: "Use mutual TLS" }).uncheck();
+  await expect(page.getByRole("checkbox", { name: "Use mutual TLS" }), "as in the snapshot's cluster").not.toBeChecked();
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "restore-new");
   // Problems of the install stand at its fields.

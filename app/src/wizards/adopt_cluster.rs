@@ -68,15 +68,15 @@ impl AdoptDraft {
 
 impl AdoptForm {
     fn new() -> Self {
-        let empty = || RwSignal::new(String::new());
+        let (empty, defaults) = (|| RwSignal::new(String::new()), AdoptParams::default());
         Self {
             name: empty(),
             endpoint: empty(),
             host: empty(),
             connection_mode: RwSignal::new("direct".into()),
-            credentials_from_host: RwSignal::new(true),
-            import_ca_key: RwSignal::new(false),
-            daily_backup: RwSignal::new(true),
+            credentials_from_host: RwSignal::new(defaults.credentials_from_host),
+            import_ca_key: RwSignal::new(defaults.import_ca_key),
+            daily_backup: RwSignal::new(defaults.daily_backup),
             ca: empty(),
             certificate: empty(),
             key: empty(),
@@ -98,7 +98,7 @@ impl AdoptForm {
                 reach: super::parse_connection_mode(&self.connection_mode.read_untracked()),
                 access: None,
                 daily_backup: self.daily_backup.get_untracked(),
-                credentials_from_host: has_host && self.credentials_from_host.get_untracked(),
+                credentials_from_host: self.credentials_from_host.get_untracked(),
                 import_ca_key: has_host && self.import_ca_key.get_untracked(),
             },
             ca: text(self.ca),

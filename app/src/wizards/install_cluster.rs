@@ -30,7 +30,7 @@ fn wizard(hosts: Vec<HostSummary>) -> AnyView {
         return denied(&["Install a cluster"], Action::RunDangerous, None);
     }
 
-    let (plan, form) = (RwSignal::new(None), InstallForm::new(hosts));
+    let (plan, form) = (RwSignal::new(None), InstallForm::new(hosts, None));
     let submit = Callback::new(move |()| super::request_plan(form.task, form.draft().request(), plan));
     super::form_or_review(plan, "Install", move || view(form, ().into_any(), submit))
 }

@@ -86,7 +86,7 @@ impl RecoveryWizard {
             unfenced: RwSignal::new(Vec::new()),
             excluded: RwSignal::new(Vec::new()),
             urls: UrlFields::new(view),
-            bump: BumpFields::new("reckoned"),
+            bump: BumpFields::new(),
             token: RwSignal::new(String::new()),
             task: RequestTask::new(),
             plan: RwSignal::new(None),

@@ -24,10 +24,8 @@ pub(super) struct BumpFields {
 }
 
 impl BumpFields {
-    /// `mode` is the initial selection: `reckoned` (calculate automatically), `revisions` (enter an amount) or `not`
-    /// (no bump).
-    pub(super) fn new(mode: &str) -> Self {
-        Self { mode: RwSignal::new(mode.to_owned()), amount: RwSignal::new(String::new()) }
+    pub(super) fn new() -> Self {
+        Self { mode: RwSignal::new("reckoned".to_owned()), amount: RwSignal::new(String::new()) }
     }
 
     /// Returns the selected bump, or an error for the field `bump`.
@@ -74,9 +72,8 @@ impl BumpFields {
         };
         let group_error = move || if is_manual.get() { None } else { error.get() };
         let is_automatic = memo(move || self.mode.with(|mode| mode == "reckoned"));
-        let expanded = !is_automatic.get_untracked();
         view! {
-            <details class="panel" open=expanded>
+            <details class="panel">
                 <summary><h2>"Revision bump"</h2><span class="muted">{move || is_automatic.get().then_some("automatic")}</span></summary>
                 {radio_group("Revision bump", "bump_way", self.mode, options, no_error)}
                 {move || field()}

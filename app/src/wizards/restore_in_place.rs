@@ -48,7 +48,7 @@ fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapsho
     let form = RestoreForm {
         cluster: StoredValue::new(view.id.clone()),
         picker,
-        bump: BumpFields::new("reckoned"),
+        bump: BumpFields::new(),
         token: RwSignal::new(String::new()),
         task: RequestTask::new(),
         plan: RwSignal::new(None),

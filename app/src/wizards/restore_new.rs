@@ -6,12 +6,14 @@
 use super::install_cluster;
 use super::restore_fields::BumpFields;
 use crate::components::display::{Tone, problem_view, text_note, time};
+use crate::components::forms::CheckBox;
 use crate::error::AppError;
 use crate::pages::{load_by_path_id, load_page};
 use crate::wizards::{form_or_review, plan_request};
 use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
+use quorate_domain::backups::snapshots::{RestoreNewParams, RevisionBump, Snapshot};
+use quorate_domain::clusters::Scheme;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
@@ -25,26 +27,31 @@ const INSTALL_FIELD_PREFIX: &str = "install.";
 pub(crate) fn RestoreNew() -> AnyView {
     let data = load_by_path_id("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
-        Ok((snapshot, rpc::hosts::hosts().await?))
+        let scheme = match snapshot.cluster.clone() {
+            Some(source) => Some(rpc::clusters::cluster(source).await?.view.scheme),
+            None => None,
+        };
+        Ok((snapshot, scheme, rpc::hosts::hosts().await?))
     });
-    load_page("Restore to a new cluster", data, |(snapshot, hosts)| wizard(snapshot, hosts))
+    load_page("Restore to a new cluster", data, |(snapshot, scheme, hosts)| wizard(snapshot, scheme, hosts))
 }
 
-fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
+/// `scheme` is that of the snapshot's cluster, if the console manages it.
+fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -> AnyView {
     if let Some(reason) = snapshot.unusable_reason() {
         let title = format!("Cannot restore {}", snapshot.name);
         return problem_view(&Problem::new(ProblemKind::Conflict, title).with_detail(reason));
     }
-    let (form, bump) = (install_cluster::InstallForm::new(hosts), BumpFields::new("not"));
+    let (form, bump) = (install_cluster::InstallForm::new(hosts, snapshot.version), BumpFields::new());
     form.name.set(suggested_name(&snapshot.cluster_name));
-    // Default to the etcd version that wrote the snapshot, which is known to be compatible.
-    if let Some(version) = snapshot.version {
-        form.version.set(version.to_string());
+    if let Some(scheme) = scheme {
+        form.tls.set(scheme == Scheme::Https);
     }
+    let new_ca = (scheme == Some(Scheme::Https)).then(|| RwSignal::new(false));
     let plan = RwSignal::new(None::<PlanView>);
     let id = snapshot.id.clone();
     let submit = Callback::new(move |()| {
-        let request = restore_request(&id, bump, form);
+        let request = restore_request(&id, bump, new_ca.is_some_and(|new_ca| new_ca.get_untracked()), form);
         form.task.run(move || async move {
             let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
             let response = rpc::operations::plan(request)
@@ -56,7 +63,7 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
         });
     });
     form_or_review(plan, "Restore", move || {
-        install_cluster::view(form, snapshot_section(&snapshot, bump, form), submit)
+        install_cluster::view(form, snapshot_section(&snapshot, bump, new_ca, form), submit)
     })
 }
 
@@ -68,6 +75,7 @@ fn suggested_name(original: &str) -> String {
 fn restore_request(
     snapshot: &SnapshotId,
     bump: BumpFields,
+    new_ca: bool,
     form: install_cluster::InstallForm,
 ) -> Result<PlanRequest, Vec<FieldError>> {
     let mut field_errors = Vec::new();
@@ -75,7 +83,11 @@ fn restore_request(
     let install = form.draft().params().map_err(|errors| field_errors.extend(errors)).ok();
     match (bump, install) {
         (Some(bump), Some(install)) => {
-            plan_request(OperationKind::RestoreNew, &RestoreNewParams { snapshot: snapshot.clone(), bump, install })
+            let bump = Some(bump).filter(|bump| *bump != RevisionBump::Calculated);
+            plan_request(
+                OperationKind::RestoreNew,
+                &RestoreNewParams { snapshot: snapshot.clone(), bump, new_ca, install },
+            )
         }
         _ => Err(field_errors),
     }
@@ -92,7 +104,12 @@ fn strip_install_prefix(mut problem: Problem) -> Problem {
 }
 
 /// The snapshot summary and the revision bump fields.
-fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::InstallForm) -> AnyView {
+fn snapshot_section(
+    snapshot: &Snapshot,
+    bump: BumpFields,
+    new_ca: Option<RwSignal<bool>>,
+    form: install_cluster::InstallForm,
+) -> AnyView {
     let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
     let version = snapshot.version.map(|version| format!(" · etcd {version}"));
     let original_note = (!snapshot.cluster_name.is_empty()).then(|| {
@@ -102,6 +119,13 @@ fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster
          clients use it only after you reconfigure them."
         )
     });
+    let ca_choice = new_ca.map(|new_ca| {
+        let no_tls = Signal::derive(move || !form.tls.get());
+        view! {
+            <CheckBox label="Create a new CA" name="new_ca" value=new_ca disabled=no_tls/>
+            <p class="field-hint">"Otherwise, the two clusters share a CA, and the certificates of clients stay valid."</p>
+        }
+    });
     view! {
         <section class="panel" aria-label="Snapshot">
             <h2>"Snapshot"</h2>
@@ -109,6 +133,7 @@ fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
             <p>{format!("The new cluster does not contain data written {}.", snapshot.describe_data_loss_period())}</p>
             {original_note.map(|text| text_note(Tone::Info, text))}
+            {ca_choice}
         </section>
         {bump.view(form.task)}
     }

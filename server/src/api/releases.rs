@@ -30,5 +30,5 @@ pub async fn list_releases(
     Params(query): Params<ReleaseQuery>,
 ) -> Result<Json<Vec<VersionOffer>>, ApiProblem> {
     let permit = caller.permit::<act::RunDangerous>(&state.console).await?;
-    Ok(Json(state.console.hosts.offered_versions(&permit, &query.download_url).await?))
+    Ok(Json(state.console.hosts.offered_versions(&permit, &query.download_url, None).await?))
 }

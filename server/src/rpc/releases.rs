@@ -9,9 +9,13 @@ use quorate_domain::etcd::version::Version;
 
 #[async_trait]
 impl Calls for RequestContext {
-    async fn available_versions(&self, download_url: String) -> Result<Vec<Version>, Problem> {
+    async fn available_versions(
+        &self,
+        download_url: String,
+        restored: Option<Version>,
+    ) -> Result<Vec<Version>, Problem> {
         let permit = self.authorize::<act::RunDangerous>().await?;
-        let offers = self.console.hosts.offered_versions(&permit, &download_url).await?;
+        let offers = self.console.hosts.offered_versions(&permit, &download_url, restored).await?;
         Ok(offers.into_iter().filter(|offer| offer.available).map(|offer| offer.version).collect())
     }
 }

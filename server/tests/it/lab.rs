@@ -144,11 +144,13 @@ impl LabEnv {
         self.lab.authorize(&text(&self.app.get("/ssh-key").await["public_key"])).await;
     }
 
-    /// Returns the parameters to install a cluster on all hosts from the lab's mirror.
+    /// Returns the parameters to install a cluster on all hosts from the lab's mirror. Without TLS and a schedule, a test
+    /// can use plain etcdctl and count its own snapshots.
     pub(crate) fn install_params(&self, name: &str) -> Value {
         let hosts = self.host_ids.iter().zip(self.lab.hosts());
         let members: Vec<Value> = hosts.map(|(id, host)| json!({"host": id, "name": host.name})).collect();
-        json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.lab.mirror()})
+        json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.lab.mirror(),
+               "scheme": "http", "daily_backup": false})
     }
 
     /// Installs the cluster `demo` on all hosts, and returns the details of the operation.

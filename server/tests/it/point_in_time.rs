@@ -57,7 +57,7 @@ impl ContinuousBackupFixture {
         commit(&etcd.client(0), vec![put("/base", "2")]).await;
         let (_dir, app) = start_process(&[]).await;
         link_etcd_binaries(app.data_dir(), version);
-        let mut params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
+        let mut params = json!({"name": "orders", "endpoint": etcd.member(0).client_url(), "daily_backup": false});
         if with_auth {
             etcd.enable_auth(0).await;
             let login = json!({"user": "root", "password": SecuredEtcd::PASSWORD});

@@ -150,7 +150,8 @@ async fn console_survives_a_full_disk(mkfs: &str) {
     fs::create_dir_all(release.parent().unwrap()).unwrap();
     fs::write(&release, vec![1; 2 << 20]).unwrap();
     app.post("/notification-channels", json!({"name": "ops", "kind": "webhook", "url": receiver.url})).await;
-    app.run("adopt_cluster", json!({"name": "orders", "endpoint": etcd.member(0).client_url()})).await;
+    app.run("adopt_cluster", json!({"name": "orders", "endpoint": etcd.member(0).client_url(), "daily_backup": false}))
+        .await;
     let clusters = app.wait_for("/clusters", |all| all[0]["leader"].is_string()).await;
     let cluster = format!("/clusters/{}", text(&clusters[0]["id"]));
     let first = take_snapshot(&app, &cluster).await;

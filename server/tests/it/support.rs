@@ -272,7 +272,7 @@ impl Api {
 
     /// Adopts the cluster at `endpoint` with `credentials`, which may be null. Returns its ID.
     pub async fn adopt(&self, name: &str, endpoint: &str, credentials: Value) -> String {
-        let mut params = json!({"name": name, "endpoint": endpoint});
+        let mut params = json!({"name": name, "endpoint": endpoint, "daily_backup": false});
         if !credentials.is_null() {
             params["access"] = self.post("/credentials", credentials).await["id"].clone();
         }

@@ -4,7 +4,7 @@
 
 use crate::wizards::{self, MIB};
 use quorate_domain::clusters::Scheme;
-use quorate_domain::etcd::version::{OFFERED_VERSIONS, Version};
+use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{InstallMember, InstallParams};
 use quorate_domain::operations::plan::PlanRequest;
@@ -34,13 +34,13 @@ pub(in crate::wizards) struct InstallDraft {
 }
 
 impl InstallDraft {
-    /// The defaults, with the newest offered version, a daily backup and TLS.
     pub(super) fn new() -> Self {
         let defaults = InstallParams::new("", Vec::new());
         Self {
+            version: defaults.version().to_string(),
+            tls: defaults.scheme() == Scheme::Https,
             name: defaults.name,
             members: Vec::new(),
-            version: OFFERED_VERSIONS.first().copied().unwrap_or(defaults.version).to_string(),
             source: "download".into(),
             download_url: defaults.download_url,
             data_dir: defaults.data_dir,
@@ -53,10 +53,9 @@ impl InstallDraft {
             heartbeat_ms: defaults.heartbeat_millis.to_string(),
             election_timeout_ms: defaults.election_millis.to_string(),
             snapshot_count: String::new(),
-            daily_backup: true,
-            tls: true,
-            open_firewall: false,
-            client_networks: Vec::new(),
+            daily_backup: defaults.daily_backup,
+            open_firewall: defaults.open_firewall,
+            client_networks: defaults.client_networks,
         }
     }
 
@@ -66,7 +65,7 @@ impl InstallDraft {
         let members = self.members.iter().map(wizards::trim_member).collect();
         let mut params = InstallParams::new(self.name.trim(), members);
         match self.version.trim().parse::<Version>() {
-            Ok(version) => params.version = version,
+            Ok(version) => params.version = Some(version),
             Err(message) => errors.push(FieldError { field: "version".into(), message }),
         }
         params.source = wizards::parse_binary_source(&self.source);
@@ -74,7 +73,7 @@ impl InstallDraft {
         params.open_firewall = self.open_firewall;
         params.client_networks.clone_from(&self.client_networks);
         params.daily_backup = self.daily_backup;
-        params.scheme = if self.tls { Scheme::Https } else { Scheme::Http };
+        params.scheme = Some(if self.tls { Scheme::Https } else { Scheme::Http });
         self.download_url.trim().clone_into(&mut params.download_url);
         self.data_dir.trim().clone_into(&mut params.data_dir);
         self.token.trim().clone_into(&mut params.token);
@@ -121,13 +120,12 @@ mod tests {
     }
 
     #[test]
-    fn install_defaults_are_valid_and_use_the_newest_version() {
+    fn form_preselects_the_defaults_of_the_api() {
         let params = draft().params().expect("valid");
         assert_eq!((params.name.as_str(), params.members.len()), ("demo", 3));
-        assert_eq!(Some(&params.version), OFFERED_VERSIONS.first());
         let defaults = InstallParams::new("demo", params.members.clone());
-        let expected = InstallParams { version: params.version, daily_backup: true, scheme: Scheme::Https, ..defaults };
-        assert_eq!(params, expected, "everything else is the domain's default");
+        let expected = InstallParams { version: Some(defaults.version()), scheme: Some(defaults.scheme()), ..defaults };
+        assert_eq!(params, expected);
     }
 
     #[test]
@@ -150,8 +148,8 @@ mod tests {
         let request = draft.request().expect("valid");
         assert_eq!(request.kind, "install_cluster");
         let parsed: InstallParams = serde_json::from_value(request.params).expect("params");
-        assert_eq!((parsed.source, parsed.reach), (BinarySource::Push, ConnectionMode::Ssh));
+        assert_eq!((parsed.source.clone(), parsed.reach), (BinarySource::Push, ConnectionMode::Ssh));
         assert_eq!((parsed.quota.0, parsed.snapshot_count), (512 * MIB, Some(5000)));
-        assert_eq!((parsed.daily_backup, parsed.scheme), (false, Scheme::Http));
+        assert_eq!((parsed.daily_backup, parsed.scheme()), (false, Scheme::Http));
     }
 }

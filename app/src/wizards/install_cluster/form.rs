@@ -12,13 +12,14 @@ use crate::routes;
 use crate::wizards::host_options::HostOptions;
 use crate::wizards::{BinarySourceFields, connection_mode_options};
 use leptos::prelude::*;
+use quorate_domain::etcd::version::{Version, default_candidates};
 use quorate_domain::hosts::HostSummary;
 
 #[derive(Clone, Copy)]
 pub(in crate::wizards) struct InstallForm {
     pub(super) picker: HostPicker,
     pub(in crate::wizards) name: RwSignal<String>,
-    pub(in crate::wizards) version: RwSignal<String>,
+    pub(super) version: RwSignal<String>,
     pub(super) offer: InstallableVersions,
     source: BinarySourceFields,
     options: HostOptions,
@@ -33,20 +34,21 @@ pub(in crate::wizards) struct InstallForm {
     election_timeout_ms: RwSignal<String>,
     snapshot_count: RwSignal<String>,
     daily_backup: RwSignal<bool>,
-    tls: RwSignal<bool>,
+    pub(in crate::wizards) tls: RwSignal<bool>,
     pub(in crate::wizards) task: RequestTask,
 }
 
 impl InstallForm {
-    pub(in crate::wizards) fn new(hosts: Vec<HostSummary>) -> Self {
+    /// `restored` is the etcd version of the snapshot from which the cluster starts, if any.
+    pub(in crate::wizards) fn new(hosts: Vec<HostSummary>, restored: Option<Version>) -> Self {
         let (defaults, task) = (InstallDraft::new(), RequestTask::new());
-        let (version, source) = (RwSignal::new(defaults.version), BinarySourceFields::new());
+        let (version, source) = (RwSignal::new(default_candidates(restored)[0].to_string()), BinarySourceFields::new());
         let picker = HostPicker::new(hosts, task, usize::MAX, Vec::new());
         Self {
             picker,
             name: RwSignal::new(defaults.name),
             version,
-            offer: InstallableVersions::track(source, picker, version),
+            offer: InstallableVersions::track(source, picker, version, restored),
             source,
             options: HostOptions::default(),
             data_dir: RwSignal::new(defaults.data_dir),
@@ -138,7 +140,7 @@ fn security_fields(form: InstallForm) -> AnyView {
         <section class="panel" aria-label="Security">
             <h2>"Security"</h2>
             <CheckBox label="Use mutual TLS" name="tls" value=form.tls/>
-            <p class="field-hint">"The cluster gets its own CA. Each client needs a certificate, which you issue on the cluster's Security tab."</p>
+            <p class="field-hint">"Each client needs a certificate from the cluster's CA, which you issue on the cluster's Security tab."</p>
         </section>
     }
     .boxed()

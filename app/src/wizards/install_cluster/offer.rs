@@ -10,7 +10,6 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::HostId;
 use quorate_domain::etcd::version::{OFFERED_VERSIONS, Version, suggested_version};
-use quorate_domain::hosts::packages::shared_releases;
 use quorate_domain::operations::install::{BinarySource, check_download_url};
 use std::time::Duration;
 
@@ -21,26 +20,34 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(600);
 pub(super) struct InstallableVersions {
     /// The versions that the source provides. `None` until that is known, or if the query failed.
     available: RwSignal<Option<Vec<Version>>>,
-    /// The versions that all selected hosts can install as packages. `None` for other sources.
-    package_versions: Memo<Option<Vec<Version>>>,
+    /// The versions that all selected hosts have, or can install as packages. `None` for a download.
+    host_versions: Memo<Option<Vec<Version>>>,
     recommended: RwSignal<String>,
     generation: StoredValue<u32>,
+    /// The etcd version of the snapshot to restore.
+    restored: Option<Version>,
 }
 
 impl InstallableVersions {
     /// Tracks the source and the selected hosts. `version` follows the recommendation until the user changes it.
-    pub(super) fn track(source: BinarySourceFields, picker: HostPicker, version: RwSignal<String>) -> Self {
-        let uses_packages =
-            move || source.source.with(|value| crate::wizards::parse_binary_source(value) == BinarySource::Package);
+    pub(super) fn track(
+        source: BinarySourceFields,
+        picker: HostPicker,
+        version: RwSignal<String>,
+        restored: Option<Version>,
+    ) -> Self {
         let offer = Self {
             available: RwSignal::new(None),
-            package_versions: memo(move || uses_packages().then(|| common_package_versions(picker))),
+            host_versions: memo(move || {
+                host_versions(&crate::wizards::parse_binary_source(&source.source.read()), picker)
+            }),
+            restored,
             recommended: RwSignal::new(version.get_untracked()),
             generation: StoredValue::new(0),
         };
         Effect::new(move |_| {
             let url = source.download_url.get().trim().to_owned();
-            match offer.package_versions.get() {
+            match offer.host_versions.get() {
                 Some(releases) => {
                     offer.next_generation();
                     offer.set_available_versions(Some(releases), version);
@@ -51,9 +58,12 @@ impl InstallableVersions {
         offer
     }
 
-    /// Returns the selectable versions. Empty if the hosts have no package version in common.
+    /// Returns the selectable versions. Empty if the hosts have no version in common.
     pub(super) fn versions(self) -> Vec<Version> {
-        self.package_versions.get().unwrap_or_else(|| OFFERED_VERSIONS.to_vec())
+        self.host_versions.get().unwrap_or_else(|| {
+            let available = self.available.get().into_iter().flatten();
+            available.filter(|version| !OFFERED_VERSIONS.contains(version)).chain(OFFERED_VERSIONS).collect()
+        })
     }
 
     pub(super) fn is_recommended(self, version: Version) -> bool {
@@ -74,7 +84,7 @@ impl InstallableVersions {
     }
 
     fn set_available_versions(self, available: Option<Vec<Version>>, version: RwSignal<String>) {
-        if let Some(best) = available.as_deref().and_then(suggested_version) {
+        if let Some(best) = available.as_deref().and_then(|available| suggested_version(available, self.restored)) {
             let previous = self.recommended.get_untracked();
             if version.get_untracked() == previous {
                 version.set(best.to_string());
@@ -92,7 +102,10 @@ impl InstallableVersions {
             return;
         }
         let query = async move {
-            let available = rpc::releases::available_versions(url).await.ok().filter(|available| !available.is_empty());
+            let available = rpc::releases::available_versions(url, self.restored)
+                .await
+                .ok()
+                .filter(|available| !available.is_empty());
             if is_current() {
                 self.set_available_versions(available, version);
             }
@@ -108,10 +121,9 @@ impl InstallableVersions {
     }
 }
 
-/// Returns the versions that the package managers of all selected hosts provide.
-fn common_package_versions(picker: HostPicker) -> Vec<Version> {
+fn host_versions(source: &BinarySource, picker: HostPicker) -> Option<Vec<Version>> {
     picker.hosts.with(|hosts| {
-        let packages = |id: &HostId| hosts.iter().find(|host| host.id == *id)?.facts.as_ref()?.packages.as_ref();
-        picker.members.with(|members| shared_releases(members.iter().map(|member| packages(&member.host))))
+        let facts = |id: &HostId| hosts.iter().find(|host| host.id == *id)?.facts.as_ref();
+        picker.members.with(|members| source.releases_on(&Vec::from_iter(members.iter().map(|m| facts(&m.host)))))
     })
 }

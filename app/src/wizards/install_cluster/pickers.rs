@@ -113,13 +113,13 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
     .boxed()
 }
 
-/// Explains why no package version is available.
+/// Explains why the hosts have no version to offer.
 fn no_package_message(hosts_selected: bool) -> &'static str {
     if hosts_selected {
-        "At the last check, these hosts had no common package of etcd 3.5 or later. Update their package lists \
-         and check the hosts again, or select another source."
+        "At the last check, these hosts had no common version of etcd 3.5 or later from this source. Update their \
+         package lists or binaries and check the hosts again, or select another source."
     } else {
-        "Select hosts first to see the available package versions."
+        "Select hosts first to see the available versions."
     }
 }
 

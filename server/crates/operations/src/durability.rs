@@ -65,6 +65,7 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         )
         | Effect::Pki(
             PkiWork::CreateCa { .. }
+            | PkiWork::CopyCa { .. }
             | PkiWork::DiscardCa { .. }
             | PkiWork::ActivateNextCa
             | PkiWork::ConsoleCredentials { .. }

@@ -12,7 +12,7 @@ mod survey;
 pub(crate) use blueprint::{Blueprint, Directory};
 pub(crate) use connectivity::{PeerEndpoint, check_client_port, peer_port_checks};
 pub(crate) use lanes::{Provision, ProvisionHost};
-pub(crate) use release::{ArchiveTarget, ResolvedRelease, resolve, resolve_archives};
+pub(crate) use release::{ArchiveTarget, ResolvedRelease, default_version, resolve, resolve_archives};
 pub(crate) use survey::{Survey, SurveyedHost, default_peer_address, gather, ownership, survey_hosts};
 
 use crate::context::Planner;

@@ -6,7 +6,7 @@
 mod digests;
 mod fetch;
 
-pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_available_version};
+pub use fetch::{Release, default_release, fetch_digest, fetch_release, is_available, newest_available_version};
 
 use quorate_domain::etcd::version::{Arch, Version};
 

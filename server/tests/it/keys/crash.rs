@@ -29,7 +29,7 @@ impl CrashFixture {
     async fn new() -> Self {
         let etcd = EtcdCluster::start(1).await;
         let (_dir, app) = start_process(&[]).await;
-        let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
+        let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url(), "daily_backup": false});
         app.run("adopt_cluster", params).await;
         let cluster = text(&app.get("/clusters").await[0]["id"]);
         Self { app, etcd, cluster, _dir }

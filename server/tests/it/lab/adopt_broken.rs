@@ -13,10 +13,10 @@ async fn soak_stopped_tls_cluster_is_adopted_with_credentials_from_its_host() {
     for host in env.lab.hosts() {
         env.lab.exec(host, "systemctl stop etcd").await;
     }
-    let mut params = json!({"name": "down", "host": env.host_ids[0]});
+    let mut params = json!({"name": "down", "host": env.host_ids[0], "credentials_from_host": false});
     env.app.try_plan("adopt_cluster", params.clone()).await.assert_invalid("credentials_from_host");
 
-    params["credentials_from_host"] = json!(true);
+    params.as_object_mut().expect("object").remove("credentials_from_host");
     let plan = env.app.plan("adopt_cluster", params.clone()).await;
     assert_eq!(plan["title"], "Adopt down: 3 members, etcd 3.5.16");
     let plan = plan.to_string();

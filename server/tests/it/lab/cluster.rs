@@ -37,8 +37,9 @@ impl LabCluster {
         cluster
     }
 
-    /// Adopts a running cluster, without waiting for its health.
-    pub(super) async fn adopt(env: LabEnv, params: Value) -> Self {
+    /// Adopts a running cluster, without a schedule and without waiting for its health.
+    pub(super) async fn adopt(env: LabEnv, mut params: Value) -> Self {
+        params["daily_backup"] = json!(false);
         let id = text(&env.app.run("adopt_cluster", params).await["summary"]["cluster"]);
         Self { env, id }
     }

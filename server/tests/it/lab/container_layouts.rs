@@ -48,7 +48,8 @@ impl Layouts {
     }
 
     /// Also checks what must work for every container: status, keys, snapshots, logs and diagnosis.
-    async fn adopt(&mut self, params: Value, members: usize) {
+    async fn adopt(&mut self, mut params: Value, members: usize) {
+        params["daily_backup"] = json!(false);
         self.cluster.id = text(&self.cluster.run("adopt_cluster", params).await["summary"]["cluster"]);
         let cluster = &self.cluster;
         cluster.wait_healthy(members).await;

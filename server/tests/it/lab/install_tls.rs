@@ -4,7 +4,9 @@ use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
+use quorate_testkit::etcd::link_etcd_binaries;
 use quorate_testkit::json::{ReplyExt, ValueExt};
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
 const ETCDCTL: &str = "etcdctl --endpoints=https://localhost:2379 --cacert=/etc/etcd/tls/ca.crt";
@@ -34,25 +36,47 @@ pub(super) async fn assert_mutual_tls(env: &LabEnv) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_added_member_shares_the_cluster_ca_and_a_restore_to_a_new_cluster_gets_its_own_ca() {
-    let env = LabEnv::new(3).await;
-    let mut params = tls_params(&env, "demo");
-    (params["reach"], params["daily_backup"]) = (json!("ssh"), json!(true));
+async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits_them() {
+    let env = LabEnv::new(4).await;
+    let required = |env: &LabEnv, name: &str, host: usize| json!({"name": name, "members": [{"host": env.host_ids[host]}], "download_url": env.lab.mirror()});
+    for version in ["3.5.36", "3.6.17"] {
+        link_etcd_binaries(env.app.data_dir(), version);
+    }
+    let params = required(&env, "demo", 0);
     let cluster = LabCluster::install(env, 1, params).await;
     let (env, app) = (&cluster.env, &cluster.env.app);
-    cluster.run("add_member", cluster.add_member_params(1)).await;
-    etcdctl(env, 1, "put kept yes").await;
+    assert!(etcdctl(env, 0, "endpoint status").await.contains(", 3.5.36,"));
     assert_eq!(app.get(&format!("/clusters/{}/schedules", cluster.id)).await[0]["given"]["cron"], "0 2 * * *");
-    let snapshot = cluster.take_verified_snapshot_id().await;
+    until(TIMEOUT, "the schedule's first snapshot is verified", async || {
+        app.get("/snapshots").await.to_string().contains(r#""content":{"#)
+    })
+    .await;
 
-    let mut install = tls_params(env, "copy");
-    install["members"].as_array_mut().expect("members").drain(..2);
-    let restored = cluster.run("restore_new", json!({"snapshot": snapshot, "install": install})).await;
+    cluster.run("add_member", cluster.add_member_params(1)).await;
+    cluster
+        .run("upgrade_cluster", json!({"cluster": cluster.id, "version": "3.6.17", "download_url": env.lab.mirror()}))
+        .await;
+    etcdctl(env, 1, "put kept yes").await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    etcdctl(env, 1, "put later yes").await;
+
+    let restored = cluster.run("restore_new", json!({"snapshot": snapshot, "install": required(env, "copy", 2)})).await;
     assert!(!restored.to_string().contains("PRIVATE KEY"));
     assert_eq!(etcdctl(env, 2, "get kept --print-value-only").await, "yes\n");
-    let ca = async |host: usize| env.lab.exec(&env.lab.hosts()[host], "cat /etc/etcd/tls/ca.crt").await;
-    assert_eq!(ca(0).await.trim(), ca(1).await.trim());
-    assert_ne!(ca(0).await, ca(2).await, "each cluster has its own CA");
+    assert!(etcdctl(env, 2, "endpoint status").await.contains(", 3.6.17,"));
+    let revision = async |host| {
+        let response: Value = serde_json::from_str(&etcdctl(env, host, "get kept -w json").await).expect("JSON");
+        response["header"]["revision"].as_u64().expect("a revision")
+    };
+    assert!(revision(2).await > revision(0).await, "the revision does not go back");
+    let copy = format!("--endpoints=https://{}:2379 --cacert=/etc/etcd/tls/ca.crt", env.lab.hosts()[2].address);
+    cluster.exec(0, &format!("etcdctl {copy} {CERTIFICATE_FLAGS} get kept")).await;
+
+    let separate = json!({"snapshot": snapshot, "install": required(env, "separate", 3), "new_ca": true});
+    cluster.run("restore_new", separate).await;
+    let ca = async |host: usize| cluster.exec(host, "cat /etc/etcd/tls/ca.crt").await.trim().to_owned();
+    assert_eq!([ca(1).await, ca(2).await], [ca(0).await, ca(0).await]);
+    assert_ne!(ca(0).await, ca(3).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

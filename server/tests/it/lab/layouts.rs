@@ -33,7 +33,7 @@ impl LabEnv {
         if let Some(password) = self.read_client_file("password").await {
             credentials.extend([("user".to_owned(), json!("root")), ("password".to_owned(), json!(password))]);
         }
-        let mut params = json!({"name": "adopted", "host": self.host_ids[0]});
+        let mut params = json!({"name": "adopted", "host": self.host_ids[0], "daily_backup": false});
         if !credentials.is_empty() {
             params["access"] = self.app.post("/credentials", credentials.into()).await["id"].clone();
         }

@@ -62,7 +62,8 @@ async fn check_main_features(version: &str) {
     assert_eq!(cluster.exec(0, "etcdctl member list | wc -l; etcdctl get kept").await, "1\nkept\nyes\n");
 
     env.app.try_delete(&format!("/clusters/{}", cluster.id)).await.assert_success();
-    let adopted = cluster.run("adopt_cluster", json!({"name": "adopted", "host": env.host_ids[0]})).await;
+    let adopted =
+        cluster.run("adopt_cluster", json!({"name": "adopted", "host": env.host_ids[0], "daily_backup": false})).await;
     let cluster = LabCluster { id: text(&adopted["summary"]["cluster"]), ..cluster };
     cluster.wait_healthy(1).await;
 }

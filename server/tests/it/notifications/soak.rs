@@ -53,7 +53,7 @@ async fn get(url: &str) -> Value {
 /// Starts a console that monitors the cluster `orders`, labeled `env=prod`.
 async fn start_console(dir: &Path, etcd: &EtcdCluster) -> App {
     let app = App::start(BINARY, &dir.join("data"), &[]).await;
-    let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
+    let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url(), "daily_backup": false});
     app.run("adopt_cluster", params).await;
     let id = until_some(SETTLE_TIMEOUT, "the cluster has a leader", async || {
         let cluster = &app.get("/clusters").await[0];

@@ -18,18 +18,22 @@ const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 impl Hosts {
     /// Returns the offered versions, each with whether the source at `base` has it. An empty `base` means the
     /// configured source. The official source has all versions and is not queried. Dropping the future cancels the
-    /// requests.
+    /// requests. The list includes the source's default version, for a snapshot of etcd `restored` if that is set.
     pub async fn offered_versions(
         &self,
         _permit: &Permit<act::RunDangerous>,
         base: &str,
+        restored: Option<Version>,
     ) -> Result<Vec<VersionOffer>, CoreError> {
         let base = if base.is_empty() { self.config.etcd_download_url.as_str() } else { base };
         check_download_url(base).map_err(|reason| Problem::field("download_url", reason))?;
-        Ok(join_all(
-            OFFERED_VERSIONS.map(|version| async move { VersionOffer::new(version, has_release(base, version).await) }),
-        )
-        .await)
+        let offer = async |version| VersionOffer::new(version, has_release(base, version).await);
+        let default = releases::default_release(base, restored, Arch::Amd64);
+        let (mut offers, default) =
+            tokio::join!(join_all(OFFERED_VERSIONS.map(offer)), tokio::time::timeout(RELEASE_CHECK_TIMEOUT, default));
+        let unlisted = default.ok().flatten().filter(|version| !OFFERED_VERSIONS.contains(version));
+        offers.extend(unlisted.map(|version| VersionOffer::new(version, true)));
+        Ok(offers)
     }
 }
 

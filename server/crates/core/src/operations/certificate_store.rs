@@ -59,6 +59,7 @@ impl CertificateStore for Operations {
     async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError> {
         let applied = match work {
             PkiWork::CreateCa { slot } => self.pki.create_ca(cluster, *slot).await,
+            PkiWork::CopyCa { from } => self.pki.copy_ca(from, cluster).await,
             PkiWork::DiscardCa { slot } => self.pki.discard_ca(cluster, *slot).await,
             PkiWork::ActivateNextCa => self.pki.activate_next_ca(cluster).await,
             PkiWork::ConsoleCredentials { access, issuer, trust, extra_pem: extra_ca_pem } => {

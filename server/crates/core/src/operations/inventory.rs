@@ -568,7 +568,7 @@ fn new_cluster_record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -
 mod tests {
     use super::*;
     use crate::testing::test_console;
-    use quorate_domain::clusters::ConnectionMode;
+    use quorate_domain::clusters::{ConnectionMode, Scheme};
     use quorate_domain::operations::install::InstallParams;
     use quorate_operations::effect::MemberTarget;
 
@@ -578,7 +578,6 @@ mod tests {
         console.start().await.expect("starts");
         let inventory = ConsoleInventory::new(console.operations.clone());
         let defaults = InstallParams::new("demo", Vec::new());
-        assert!(serde_json::to_value(&defaults).expect("JSON").get("daily_backup").is_none());
         // Reached over SSH but without a host, so the poller never connects.
         let (client_url, peer_url) = ("http://m1.invalid:2379".into(), "http://m1.invalid:2380".into());
         let member =
@@ -587,9 +586,9 @@ mod tests {
             let id = ClusterId::from_random([number; 10]);
             let new = NewCluster {
                 name: format!("demo{number}"),
-                scheme: defaults.scheme,
+                scheme: Scheme::Http,
                 reach: ConnectionMode::Ssh,
-                version: defaults.version,
+                version: defaults.version(),
                 token: format!("token{number}"),
                 quota: defaults.quota,
                 members: vec![member.clone().into_record("/var/lib/etcd")],

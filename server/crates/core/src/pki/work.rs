@@ -64,6 +64,16 @@ impl Pki {
         Ok(tx.commit().await?)
     }
 
+    pub(crate) async fn copy_ca(&self, from: &ClusterId, to: &ClusterId) -> Result<(), CoreError> {
+        let (name, mut tx) = (CertificateName::Ca(CaSlot::Current), self.store.begin().await?);
+        if tx.certificate_with_key(to, &name).await?.is_none() {
+            let source = tx.certificate_with_key(from, &name).await?;
+            let (certificate, key) = source.ok_or_else(|| CoreError::not_found("CA of cluster", from))?;
+            tx.put_certificate(to, &name, &certificate, &key).await?;
+        }
+        Ok(tx.commit().await?)
+    }
+
     pub(crate) async fn store_current_ca(&self, cluster: &ClusterId, ca: &KeyPair) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.put_certificate(cluster, &CertificateName::Ca(CaSlot::Current), &ca.certificate, &ca.key).await?;

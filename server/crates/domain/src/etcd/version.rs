@@ -306,9 +306,25 @@ impl VersionOffer {
     }
 }
 
-/// Returns the version to suggest among those available: the latest patch of the oldest installable minor version.
-pub fn suggested_version(available: &[Version]) -> Option<Version> {
-    available.iter().copied().filter(|v| v.is_installable()).min_by_key(|v| (v.major_minor(), Reverse(v.patch)))
+/// The releases from which a new cluster gets its default version, best first and never empty. A cluster for a snapshot
+/// of etcd `restored` stays on that minor version.
+pub fn default_candidates(restored: Option<Version>) -> Vec<Version> {
+    let known = LATEST_RELEASES.into_iter().flat_map(Version::patch_releases);
+    let candidates = rank_defaults(known.chain(restored.filter(|version| !version.is_known())), restored);
+    if candidates.is_empty() { default_candidates(None) } else { candidates }
+}
+
+/// The default version among those that are available: the latest patch of the oldest suitable minor version.
+pub fn suggested_version(available: &[Version], restored: Option<Version>) -> Option<Version> {
+    rank_defaults(available.iter().copied(), restored).first().copied()
+}
+
+fn rank_defaults(versions: impl Iterator<Item = Version>, restored: Option<Version>) -> Vec<Version> {
+    let minor = restored.map(|version| version.max(Version::OLDEST_MANAGED).major_minor());
+    let is_suitable = |v: &Version| v.is_installable() && minor.is_none_or(|minor| v.major_minor() == minor);
+    let mut versions: Vec<Version> = versions.filter(is_suitable).collect();
+    versions.sort_by_key(|v| (v.major_minor(), Reverse(v.patch)));
+    versions
 }
 
 #[cfg(test)]
@@ -335,10 +351,20 @@ mod tests {
     #[test]
     fn suggested_version_is_the_latest_patch_of_the_oldest_supported_minor_version() {
         let v = |minor, patch| Version::new(3, minor, patch);
-        assert_eq!(suggested_version(&OFFERED_VERSIONS), Some(OFFERED_VERSIONS[0]));
-        assert_eq!(suggested_version(&[v(6, 14), v(5, 16), v(4, 23)]), Some(v(5, 16)));
-        assert_eq!(suggested_version(&[v(7, 4), v(6, 14), v(6, 17)]), Some(v(6, 17)));
-        assert_eq!(suggested_version(&[v(4, 23)]), None);
+        assert_eq!(suggested_version(&OFFERED_VERSIONS, None), Some(OFFERED_VERSIONS[0]));
+        assert_eq!(suggested_version(&[v(6, 14), v(5, 16), v(4, 23)], None), Some(v(5, 16)));
+        assert_eq!(suggested_version(&[v(7, 4), v(6, 14), v(6, 17)], None), Some(v(6, 17)));
+        assert_eq!(suggested_version(&[v(4, 23)], None), None);
+    }
+
+    #[test]
+    fn default_version_for_a_snapshot_keeps_its_minor_version() {
+        let v = |minor, patch| Version::new(3, minor, patch);
+        let best = |restored| default_candidates(Some(restored))[0];
+        assert_eq!([best(v(4, 23)), best(v(5, 16))], [LATEST_RELEASES[1]; 2]);
+        assert_eq!([best(v(6, 0)), best(v(5, 999)), best(v(99, 1))], [LATEST_RELEASES[2], v(5, 999), v(99, 1)]);
+        assert_eq!(suggested_version(&[v(5, 30), v(6, 2), v(6, 14), v(7, 4)], Some(v(6, 9))), Some(v(6, 14)));
+        assert_eq!(suggested_version(&[v(5, 30), v(7, 4)], Some(v(6, 9))), None);
     }
 
     #[test]

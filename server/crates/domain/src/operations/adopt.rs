@@ -4,13 +4,14 @@
 use crate::clusters::{ConnectionMode, Scheme};
 use crate::ids::{HostId, SecretId};
 use crate::names;
+use crate::operations::install::enabled;
 use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 
 const MAX_ENDPOINTS: usize = 16;
 
 /// Parameters of `adopt_cluster`. Discovery starts from either `endpoint` or `host`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AdoptParams {
@@ -30,15 +31,30 @@ pub struct AdoptParams {
     #[serde(default)]
     pub access: Option<SecretId>,
     /// Read the CA certificate, a client certificate and its key from `host`, and store them encrypted. Has no effect
-    /// if the cluster does not use TLS, or if `access` contains certificates.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// without `host`, if the cluster does not use TLS, or if `access` contains certificates. Default: true.
+    #[serde(default = "enabled")]
     pub credentials_from_host: bool,
     /// Import the CA key that is stored beside the CA certificate on `host`, so that the console can issue certificates.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub import_ca_key: bool,
-    /// Schedule a snapshot for every day at 02:00 UTC.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Schedule a snapshot for every day at 02:00 UTC. Default: true.
+    #[serde(default = "enabled")]
     pub daily_backup: bool,
+}
+
+impl Default for AdoptParams {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            endpoint: String::new(),
+            host: None,
+            reach: ConnectionMode::default(),
+            access: None,
+            credentials_from_host: enabled(),
+            import_ca_key: false,
+            daily_backup: enabled(),
+        }
+    }
 }
 
 impl AdoptParams {
@@ -57,7 +73,7 @@ impl AdoptParams {
             (Some(_), "") => {}
             (_, url) => check("endpoint", client_urls(url, Scheme::Http).map(drop)),
         }
-        if self.host.is_none() && (self.credentials_from_host || self.import_ca_key) {
+        if self.host.is_none() && self.import_ca_key {
             check("host", Err("Select the host from which to read the TLS files".into()));
         }
         errors
@@ -112,6 +128,14 @@ mod tests {
         for bad in ["", ",", "ftp://x:1", "http://x:2379/v3", "http://:2379", "x:0", "http://root:secret@x:2379"] {
             assert!(urls(bad, Scheme::Http).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn adoption_schedules_snapshots_unless_the_caller_declines() {
+        let params: AdoptParams = serde_json::from_str(r#"{"name":""}"#).expect("defaults");
+        assert!(params.daily_backup && params.credentials_from_host && params == AdoptParams::default());
+        let declined = AdoptParams { daily_backup: false, credentials_from_host: false, ..params };
+        assert_eq!(serde_json::from_value::<AdoptParams>(serde_json::json!(declined)).expect("valid"), declined);
     }
 
     #[test]

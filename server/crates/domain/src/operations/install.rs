@@ -2,7 +2,9 @@
 //! `operations::kinds::install_cluster` plans the steps.
 
 use crate::clusters::{ConnectionMode, DEFAULT_UNIT, Scheme};
-use crate::etcd::version::Version;
+use crate::etcd::version::{Version, default_candidates};
+use crate::hosts::HostFacts;
+use crate::hosts::packages::shared_releases;
 use crate::ids::HostId;
 use crate::json_u64::JsonU64;
 use crate::names;
@@ -32,6 +34,21 @@ impl BinarySource {
     /// Whether the binaries come from a release archive.
     pub fn uses_archive(&self) -> bool {
         matches!(self, Self::Download | Self::Push)
+    }
+
+    /// The releases that all `hosts` can get from this source. `None` if the download URL decides that.
+    pub fn releases_on(&self, hosts: &[Option<&HostFacts>]) -> Option<Vec<Version>> {
+        match self {
+            Self::Download | Self::Push => None,
+            Self::Package => Some(shared_releases(hosts.iter().map(|facts| (*facts)?.packages.as_ref()))),
+            Self::Installed => {
+                let mut versions = hosts.iter().map(|facts| (*facts)?.etcd.binary_version);
+                let first = versions.next().flatten();
+                Some(Vec::from_iter(
+                    first.filter(|first| first.is_installable() && versions.all(|v| v == Some(*first))),
+                ))
+            }
+        }
     }
 }
 
@@ -88,9 +105,11 @@ pub struct InstallParams {
     pub name: String,
     /// The initial members of the cluster.
     pub members: Vec<InstallMember>,
-    /// etcd version.
-    #[serde(default = "default_version")]
-    pub version: Version,
+    /// etcd version. Default: the newest 3.5 patch release that the source of the binaries has. In `restore_new`, the
+    /// newest patch release of the snapshot's minor version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub version: Option<Version>,
     /// Source of the binaries.
     #[serde(default)]
     pub source: BinarySource,
@@ -110,8 +129,10 @@ pub struct InstallParams {
     #[serde(default)]
     pub token: String,
     /// URL scheme. `https` creates a CA for the cluster and requires certificates from peers and clients.
-    #[serde(default)]
-    pub scheme: Scheme,
+    /// Default: `https`. In `restore_new`, the scheme of the snapshot's cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub scheme: Option<Scheme>,
     /// Connection mode for the client ports.
     #[serde(default)]
     pub reach: ConnectionMode,
@@ -131,8 +152,8 @@ pub struct InstallParams {
     /// `snapshot-count`; the version's default if omitted.
     #[serde(default)]
     pub snapshot_count: Option<u32>,
-    /// Create a schedule that takes a snapshot every day at 02:00 UTC.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Create a schedule that takes a snapshot every day at 02:00 UTC. Default: true.
+    #[serde(default = "enabled")]
     pub daily_backup: bool,
     /// Open the etcd ports in firewalld or ufw: the peer port to the members, and the client port also to the console
     /// and to `client_networks`.
@@ -146,8 +167,8 @@ pub struct InstallParams {
     pub allow_selinux_enforcing: Option<bool>,
 }
 
-fn default_version() -> Version {
-    Version::new(3, 5, 16)
+pub(super) fn enabled() -> bool {
+    true
 }
 fn default_data_dir() -> String {
     "/var/lib/etcd".into()
@@ -177,25 +198,34 @@ impl InstallParams {
         Self {
             name: name.into(),
             members,
-            version: default_version(),
+            version: None,
             source: BinarySource::default(),
             download_url: String::new(),
             data_dir: default_data_dir(),
             client_port: default_client_port(),
             peer_port: default_peer_port(),
             token: String::new(),
-            scheme: Scheme::default(),
+            scheme: None,
             reach: ConnectionMode::default(),
             quota: default_quota(),
             auto_compaction_hours: default_compaction(),
             heartbeat_millis: default_heartbeat(),
             election_millis: default_election(),
             snapshot_count: None,
-            daily_backup: false,
+            daily_backup: enabled(),
             open_firewall: false,
             client_networks: Vec::new(),
             allow_selinux_enforcing: None,
         }
+    }
+
+    /// The version to install. A plan selects it if the caller did not.
+    pub fn version(&self) -> Version {
+        self.version.unwrap_or_else(|| default_candidates(None)[0])
+    }
+
+    pub fn scheme(&self) -> Scheme {
+        self.scheme.unwrap_or(Scheme::Https)
     }
 
     /// Returns the errors that can be found without contacting a host.
@@ -216,7 +246,7 @@ impl InstallParams {
                 check(&format!("members.{i}.address"), check_member_address(&member.address));
             }
         }
-        check("version", check_version(self.version));
+        check("version", check_version(self.version()));
         if !self.download_url.is_empty() {
             check("download_url", check_download_url(&self.download_url));
         }
@@ -332,7 +362,36 @@ mod tests {
     fn install_defaults_are_valid() {
         let params = InstallParams::new("demo", vec![member(1), member(2), member(3)]);
         assert_eq!(params.validate(), []);
-        assert_eq!((params.version.to_string().as_str(), params.client_port, params.peer_port), ("3.5.16", 2379, 2380));
+        assert_eq!((params.client_port, params.peer_port), (2379, 2380));
+    }
+
+    #[test]
+    fn required_parameters_give_tls_a_daily_snapshot_and_a_release_without_known_issues() {
+        let params: InstallParams = serde_json::from_str(r#"{"name":"demo","members":[]}"#).expect("defaults");
+        assert_eq!(params, InstallParams::new("demo", Vec::new()));
+        assert_eq!((params.scheme(), params.daily_backup), (Scheme::Https, true));
+        assert_eq!((params.version().major_minor(), params.version().known_issues()), ((3, 5), Vec::new()));
+    }
+
+    #[test]
+    fn a_declined_default_survives_the_round_trip_from_the_plan_to_the_start() {
+        let params =
+            InstallParams { scheme: Some(Scheme::Http), daily_backup: false, ..InstallParams::new("a", vec![]) };
+        assert_eq!(serde_json::from_value::<InstallParams>(serde_json::json!(params)).expect("valid"), params);
+    }
+
+    #[test]
+    fn installed_binaries_are_a_source_only_if_all_hosts_have_the_same_release() {
+        let with = |patch| {
+            let mut facts = crate::fixtures::host_facts();
+            facts.etcd.binary_version = Some(Version::new(3, 5, patch));
+            facts
+        };
+        let (a, b) = (with(21), with(30));
+        assert_eq!(BinarySource::Installed.releases_on(&[Some(&a), Some(&a)]), Some(vec![Version::new(3, 5, 21)]));
+        assert_eq!(BinarySource::Installed.releases_on(&[Some(&a), Some(&b)]), Some(vec![]));
+        assert_eq!(BinarySource::Installed.releases_on(&[Some(&a), None]), Some(vec![]));
+        assert_eq!(BinarySource::Push.releases_on(&[Some(&a)]), None);
     }
 
     #[test]

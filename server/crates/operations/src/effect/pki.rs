@@ -2,8 +2,8 @@
 
 use super::{Action, Effect};
 use crate::certificates::CredentialFiles;
-use quorate_domain::SecretId;
 use quorate_domain::pki::CaSlot;
+use quorate_domain::{ClusterId, SecretId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,11 @@ pub enum PkiWork {
     CreateCa {
         slot: CaSlot,
     },
-    /// Empties a slot: the rollback of `CreateCa`.
+    /// Makes the current CA of the cluster `from` the current CA of this cluster too.
+    CopyCa {
+        from: ClusterId,
+    },
+    /// Empties a slot: the rollback of `CreateCa` and `CopyCa`.
     DiscardCa {
         slot: CaSlot,
     },
@@ -113,6 +117,7 @@ impl PkiWork {
             Self::CreateCa { slot } => {
                 format!("generate the {} CA unless it exists; its key stays encrypted in the console", slot.as_str())
             }
+            Self::CopyCa { from } => format!("copy the CA of cluster {from}; its key stays encrypted in the console"),
             Self::DiscardCa { slot } => format!("delete the {} CA from the console", slot.as_str()),
             Self::BackUpCredentials { .. } => "keep an encrypted copy of the console's client certificate".into(),
             Self::RestoreCredentials { .. } => "restore the console's previous client certificate".into(),

@@ -41,6 +41,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
+    params.credentials_from_host &= params.host.is_some();
     let inspection = inspect::inspect_cluster(planner, &mut params).await?;
     let mut plan = build_plan(&params, &inspection)?;
     plan.checks.extend(super::install_cluster::backup_check(planner, params.daily_backup).await);

@@ -11,7 +11,7 @@ use crate::plan::Plan;
 use crate::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::clusters::quorum::Tolerance;
-use quorate_domain::etcd::version::IssueSeverity;
+use quorate_domain::etcd::version::{IssueSeverity, Version};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::url_host;
 use quorate_domain::operations::OperationKind;
@@ -25,7 +25,7 @@ pub(super) use steps::{agreement_step, create_ca_step, register_step, verify_ste
 const KIND: OperationKind = OperationKind::InstallCluster;
 
 pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Plan, PlanError> {
-    let InstallInspection { params, hosts, survey, release } = inspect(planner, params).await?;
+    let InstallInspection { params, hosts, survey, release } = inspect(planner, params, None).await?;
     let mut checks = survey.checks(&params, &hosts);
     checks.extend(release.checks.iter().cloned());
     checks.extend(same_machine_checks(&hosts));
@@ -51,7 +51,12 @@ pub(super) struct InstallInspection {
     pub release: ResolvedRelease,
 }
 
-pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<InstallInspection, PlanError> {
+/// `restored` is the etcd version of the snapshot from which the cluster starts, if any.
+pub(super) async fn inspect(
+    planner: &Planner,
+    params: InstallParams,
+    restored: Option<Version>,
+) -> Result<InstallInspection, PlanError> {
     let errors = params.validate();
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
@@ -59,7 +64,7 @@ pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<
     let hosts = provision::load_hosts(planner, &params.members).await?;
     let blueprints = vec![Blueprint::standard(&params.data_dir); hosts.len()];
     let survey = provision::survey_hosts(planner, &params, &hosts, blueprints).await;
-    let params = complete_params(planner, params, &hosts, &survey)?;
+    let params = complete_params(planner, params, &hosts, &survey, restored).await?;
     if planner.clusters.cluster_name_exists(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
@@ -82,36 +87,41 @@ fn title(params: &InstallParams) -> String {
         1 => "1 member".to_owned(),
         n => format!("{n} members"),
     };
-    format!("Install {}: {members}, etcd {}", params.name, params.version)
+    format!("Install {}: {members}, etcd {}", params.name, params.version())
 }
 
-fn complete_params(
+async fn complete_params(
     planner: &Planner,
     mut params: InstallParams,
     hosts: &[HostSummary],
     survey: &Survey,
+    restored: Option<Version>,
 ) -> Result<InstallParams, PlanError> {
     provision::fill_member_defaults(&mut params.members, hosts, survey);
     if params.download_url.is_empty() {
         params.download_url = planner.environment.download_url();
     }
     params.download_url = params.download_url.trim_end_matches('/').to_owned();
+    if params.version.is_none() {
+        params.version = Some(provision::default_version(&params, survey, restored).await);
+    }
+    params.scheme = Some(params.scheme());
     if params.token.is_empty() {
         params.token = format!("{}-{}", params.name, hex::encode(&planner.environment.random()[..4]));
     }
     if params.snapshot_count.is_none() {
-        params.snapshot_count = u32::try_from(params.version.default_snapshot_count()).ok();
+        params.snapshot_count = u32::try_from(params.version().default_snapshot_count()).ok();
     }
     let errors = params.validate();
     if errors.is_empty() { Ok(params) } else { Err(PlanError::Invalid(errors)) }
 }
 
 pub(super) fn target(params: &InstallParams) -> ClusterTarget {
-    let url = |address: &str, port: u16| format!("{}://{}:{port}", params.scheme.as_str(), url_host(address));
+    let url = |address: &str, port: u16| format!("{}://{}:{port}", params.scheme().as_str(), url_host(address));
     ClusterTarget {
         name: params.name.clone(),
         reach: params.reach,
-        access: (params.scheme == Scheme::Https).then(|| certificates::credentials_id(&params.name, &params.token)),
+        access: (params.scheme() == Scheme::Https).then(|| certificates::credentials_id(&params.name, &params.token)),
         members: params
             .members
             .iter()
@@ -129,29 +139,29 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
 
 /// The plan's informational notes: how clients connect, and minor known issues of the etcd version.
 pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
-    let version = params.version;
+    let version = params.version();
     let notes = version.known_issues().into_iter().filter(|issue| matches!(issue.severity, IssueSeverity::Note));
     let tls = "Clients need a certificate from the cluster's CA. Issue one on the cluster's Security tab.";
-    let tls = (params.scheme == Scheme::Https).then(|| tls.to_owned());
+    let tls = (params.scheme() == Scheme::Https).then(|| tls.to_owned());
     tls.into_iter().chain(notes.map(move |issue| format!("etcd {version}: {}", issue.text)))
 }
 
 pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec<String> {
     let mut warnings: Vec<String> = Tolerance::size_advice(params.members.len()).into_iter().collect();
-    if params.scheme == Scheme::Http {
+    if params.scheme() == Scheme::Http {
         warnings.push(format!(
             "The cluster uses plain HTTP. Anyone who can reach port {} or {} on these hosts has full control \
              of the cluster and its data. Allow access only from the members, the clients and this console.",
             params.client_port, params.peer_port
         ));
     }
-    for issue in params.version.known_issues() {
+    for issue in params.version().known_issues() {
         let severity = match issue.severity {
             IssueSeverity::DataLoss => "risk of data loss",
             IssueSeverity::Avoid => "not recommended",
             IssueSeverity::Note => continue,
         };
-        warnings.push(format!("etcd {} ({severity}): {}", params.version, issue.text));
+        warnings.push(format!("etcd {} ({severity}): {}", params.version(), issue.text));
     }
     warnings.extend(release.warnings.iter().cloned());
     if params.source == BinarySource::Package {
@@ -219,7 +229,13 @@ pub(crate) mod tests {
             .iter()
             .map(|h| InstallMember { host: h.id.clone(), name: h.name.clone(), address: h.address.clone() })
             .collect();
-        let params = InstallParams { token: "demo-1".into(), scheme, source, ..InstallParams::new("demo", members) };
+        let params = InstallParams {
+            token: "demo-1".into(),
+            version: Some(Version::new(3, 5, 16)),
+            scheme: Some(scheme),
+            source,
+            ..InstallParams::new("demo", members)
+        };
         let survey = hosts.iter().map(|host| HostFacts { packages: packages.clone(), ..facts(host) });
         let survey = Survey::from_facts(survey.collect());
         let release = ResolvedRelease::from_archive(&params, Arch::Amd64, "ab12");

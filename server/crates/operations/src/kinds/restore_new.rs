@@ -1,6 +1,8 @@
 //! Restores a snapshot into a new cluster on other hosts. This is an install, except that the data is in place before
 //! the first start and every member is verified against the snapshot before registration.
 
+mod ca;
+
 use super::install_cluster::{self, InstallInspection};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
@@ -12,6 +14,7 @@ use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
 use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, accounts, binaries};
+use ca::InheritedCa;
 use futures::future::join_all;
 use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
@@ -30,18 +33,22 @@ type EtcdutlReleases = BTreeMap<usize, Release>;
 
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
     let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
-    let mut inspection = install_cluster::inspect(planner, params.install)
-        .await
-        .map_err(|error| prefix_error_fields("install", error))?;
-    restoring::resolve_revision_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None)
-        .await?;
-    params.install = inspection.params.clone();
     let clusters = planner.clusters.all_clusters().await?;
     let source = clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.cluster.as_ref());
+    params.install.scheme = params.install.scheme.or(source.map(|source| source.scheme));
+    let mut inspection = install_cluster::inspect(planner, params.install, snapshot.version)
+        .await
+        .map_err(|error| prefix_error_fields("install", error))?;
+    params.install = inspection.params.clone();
+    let mut bump = params.bump();
+    restoring::resolve_revision_bump(planner, &mut bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
+    params.bump = Some(bump);
+    let ca = InheritedCa::find(planner, &params, source).await?;
     let target = install_cluster::target(&params.install);
     let auth = Box::pin(RestoredAuth::for_new_cluster(planner, target, &params.install.token, &snapshot, source)).await;
     let etcdutl_releases = Box::pin(select_etcdutl_releases(&mut inspection)).await;
-    let mut plan = build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, auth.access.as_ref())?;
+    let mut plan =
+        build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, auth.access.as_ref(), &ca)?;
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
     let staging = join_all(hosts.map(|(host, surveyed)| staging_space_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
@@ -53,7 +60,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
 /// etcd version is already installed. Package installs are checked by [`etcdutl_guard`] instead.
 fn lacks_etcdutl(install: &InstallParams, etcd: &EtcdFacts) -> bool {
     install.source != BinarySource::Package
-        && etcd.binary_version == Some(install.version)
+        && etcd.binary_version == Some(install.version())
         && !etcd.binaries.iter().any(|(name, _)| name == "etcdutl")
 }
 
@@ -63,7 +70,7 @@ async fn select_etcdutl_releases(inspection: &mut InstallInspection) -> EtcdutlR
     for (index, surveyed) in inspection.survey.hosts.iter_mut().enumerate() {
         let Ok(facts) = &mut surveyed.facts else { continue };
         let Some(arch) = facts.arch.filter(|_| lacks_etcdutl(install, &facts.etcd)) else { continue };
-        let release = etcdutl::available_release(&install.download_url, install.version, arch).await;
+        let release = etcdutl::available_release(&install.download_url, install.version(), arch).await;
         if let Some(release) = release {
             facts.etcd.binaries.push(("etcdutl".into(), String::new()));
             etcdutl_releases.insert(index, release);
@@ -98,12 +105,13 @@ fn build_plan(
     snapshot: &Snapshot,
     existing_clusters: &[ClusterRecord],
     access: Option<&SecretId>,
+    ca: &InheritedCa<'_>,
 ) -> Result<Plan, PlanError> {
     let (install, InstallInspection { hosts, survey, release, .. }) = (&params.install, inspection);
     let mut target = install_cluster::target(install);
     target.access = access.cloned().or(target.access);
     let mut checks = restoring::snapshot_checks(snapshot);
-    checks.push(restoring::version_check("", snapshot, install.version, params.bump));
+    checks.push(restoring::version_check("", snapshot, install.version(), params.bump()));
     checks.extend(InheritedAlarms::for_snapshot(snapshot, install.quota.0).checks());
     checks.extend(survey.checks(install, hosts));
     checks.extend(release.checks.iter().cloned());
@@ -113,14 +121,15 @@ fn build_plan(
     }));
     checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
         let is_missing = lacks_etcdutl(install, &surveyed.facts.as_ref().ok()?.etcd);
-        let message = format!("etcdutl not found, and the console cannot download etcd {}", install.version);
+        let message = format!("etcdutl not found, and the console cannot download etcd {}", install.version());
         let advice =
             "Install etcdutl from the same release next to etcd, or use a download URL that the console can reach";
         is_missing.then(|| Check::new("etcdutl", &host.name, Verdict::Fail, message, advice))
     }));
     checks.push(isolation_check(&target, install, existing_clusters));
+    checks.extend(ca.check());
     let mut warnings = install_cluster::warnings(install, release);
-    warnings.extend(restoring::bump_warning(params.bump));
+    warnings.extend(restoring::bump_warning(params.bump()));
     Ok(Plan {
         cluster_name: install.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
@@ -131,10 +140,16 @@ fn build_plan(
             &target,
             snapshot,
             access,
+            ca.source(),
         ),
         checks,
         warnings,
-        notes: install_cluster::notes(install).chain(restoring::bump_note(params.bump)).collect(),
+        notes: ca
+            .note()
+            .into_iter()
+            .chain(install_cluster::notes(install))
+            .chain(restoring::bump_note(params.bump()))
+            .collect(),
         expected_seconds: 30,
         logins: hosts.iter().map(login).collect(),
         ..Plan::new(
@@ -182,6 +197,7 @@ fn steps(
     target: &ClusterTarget,
     snapshot: &Snapshot,
     login: Option<&SecretId>,
+    ca_source: Option<&ClusterRecord>,
 ) -> Vec<Step> {
     let install = &params.install;
     let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, login);
@@ -197,7 +213,7 @@ fn steps(
         }))
     };
     steps.extend(etcdutl::upload_step(hosts.hosts.iter().filter_map(upload).collect()));
-    steps.extend(install_cluster::create_ca_step(install, target));
+    steps.extend(install_cluster::create_ca_step(install, target, ca_source));
     steps.push(Step::new(
         "fetch",
         "Fetch the snapshot from backup storage",
@@ -207,7 +223,7 @@ fn steps(
     let members = members.join(",");
     let owner = format!("{0}:{0}", accounts::USER);
     let (installed_etcdutl, staged_etcdutl) =
-        (format!("{}/etcdutl", binaries::BIN_DIR), staging_dir.etcdutl(install.version));
+        (format!("{}/etcdutl", binaries::BIN_DIR), staging_dir.etcdutl(install.version()));
     let spec = |member_host: &ProvisionHost<'_>| -> (String, String) {
         let member = &target.members[member_host.index];
         (member.name.clone(), member.peer_url.clone())
@@ -227,7 +243,7 @@ fn steps(
             peer_url: &peer_url,
             initial_cluster: &members,
             token: &install.token,
-            bump: params.bump.number().map(|number| number.0),
+            bump: params.bump().number().map(|number| number.0),
         })
     };
     let guard = etcdutl_guard(&install.source, &installed_etcdutl);
@@ -250,7 +266,7 @@ fn steps(
     );
     steps.push(install_cluster::agreement_step(target));
     steps.extend(snapshot.content.as_ref().map(|content| {
-        let revision = restoring::initial_revision(snapshot, params.bump);
+        let revision = restoring::initial_revision(snapshot, params.bump());
         let guards =
             target.members.iter().map(|m| content_guard(target, &m.name, snapshot, content, revision)).collect();
         let actions = ReversibleActions { actions: guards, undo: Vec::new() };
@@ -285,6 +301,7 @@ pub(crate) mod tests {
     use crate::kinds::install_cluster::tests::{facts, host};
     use crate::provision::{ResolvedRelease, Survey};
     use quorate_domain::backups::snapshots::RevisionBump;
+    use quorate_domain::clusters::Scheme;
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::operations::install::InstallMember;
 
@@ -302,14 +319,24 @@ pub(crate) mod tests {
             name: h.name.clone(),
             address: h.address.clone(),
         });
-        let install = InstallParams { token: "copy-1".into(), ..InstallParams::new("copy", members.collect()) };
+        let install = InstallParams {
+            token: "copy-1".into(),
+            scheme: Some(Scheme::Http),
+            ..InstallParams::new("copy", members.collect())
+        };
         let survey = Survey::from_facts(hosts.iter().map(facts).collect());
         let release = ResolvedRelease::from_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
         let mut inspection = InstallInspection { params: install.clone(), hosts, survey, release };
         let etcdutl_releases = edit(&mut inspection);
-        let params = RestoreNewParams { snapshot: snapshot.id.clone(), bump: RevisionBump::Disabled, install };
-        build_plan(&params, &inspection, &etcdutl_releases, &snapshot, existing_clusters, None).expect("a plan")
+        let params = RestoreNewParams {
+            snapshot: snapshot.id.clone(),
+            bump: Some(RevisionBump::Disabled),
+            new_ca: false,
+            install,
+        };
+        build_plan(&params, &inspection, &etcdutl_releases, &snapshot, existing_clusters, None, &InheritedCa::Unused)
+            .expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
@@ -346,7 +373,7 @@ pub(crate) mod tests {
     fn installed_etcd_without_etcdutl_fails_a_check_if_no_release_is_available() {
         let plan = plan_with_edited_inspection(&[], |inspection| {
             let facts = inspection.survey.hosts[1].facts.as_mut().expect("facts");
-            facts.etcd.binary_version = Some(inspection.params.version);
+            facts.etcd.binary_version = Some(inspection.params.version());
             EtcdutlReleases::new()
         });
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);

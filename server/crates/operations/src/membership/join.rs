@@ -89,7 +89,8 @@ impl JoinPlan {
         let (client_port, peer_port) = context.ports();
         // The hosts are inspected and provisioned as for an install with the cluster's properties.
         let params = InstallParams {
-            version: context.version(),
+            version: Some(context.version()),
+            scheme: Some(context.record.scheme),
             source: request.source.clone().unwrap_or_default(),
             allow_selinux_enforcing: request.allow_selinux_enforcing,
             download_url: request.download_url.trim_end_matches('/').to_owned(),

@@ -79,7 +79,7 @@ impl<'a> Provision<'a> {
         let transfer = match params.source {
             BinarySource::Installed => return vec![accounts_step],
             BinarySource::Package => {
-                let title = format!("Install etcd {} with the package manager and pin the version", params.version);
+                let title = format!("Install etcd {} with the package manager and pin the version", params.version());
                 // Create the user and directory first. The package would create them too, but the rollback must know
                 // that they did not exist.
                 return vec![
@@ -90,7 +90,7 @@ impl<'a> Provision<'a> {
             BinarySource::Push => "Upload",
             BinarySource::Download => "Download",
         };
-        let title = format!("{transfer} etcd {}, verify its SHA-256 checksum and unpack it", params.version);
+        let title = format!("{transfer} etcd {}, verify its SHA-256 checksum and unpack it", params.version());
         let transfer = self.step("bring_archive", &title, |member_host| self.archive_lane(member_host));
         let dir = self.hosts.first().map_or(BIN_DIR, |member_host| &member_host.footprint.bin_dir);
         let title = format!("Install etcd, etcdctl and etcdutl in {dir}");
@@ -123,7 +123,7 @@ impl<'a> Provision<'a> {
 
     /// `None` if the requested version was already installed. Neither a step nor its rollback changes it then.
     fn release_to_install(&self, member_host: &ProvisionHost<'_>) -> Option<&binaries::Release> {
-        let is_installed = member_host.etcd()?.binary_version == Some(self.params.version);
+        let is_installed = member_host.etcd()?.binary_version == Some(self.params.version());
         member_host.release(self.release).filter(|_| !is_installed)
     }
 
@@ -139,7 +139,7 @@ impl<'a> Provision<'a> {
             }
             None => ReversibleActions::default(),
         };
-        Lane { unless: Some(binaries::is_installed(self.params.version, dir)), ..member_host.lane(work) }
+        Lane { unless: Some(binaries::is_installed(self.params.version(), dir)), ..member_host.lane(work) }
     }
 
     fn binaries_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
@@ -152,17 +152,17 @@ impl<'a> Provision<'a> {
             _ => ReversibleActions::default(),
         };
         let lane = self.guarded_lane(member_host, "install_binaries", member_host.no_other_etcd_guard(), work);
-        Lane { unless: Some(binaries::is_installed(self.params.version, dir)), ..lane }
+        Lane { unless: Some(binaries::is_installed(self.params.version(), dir)), ..lane }
     }
 
     fn packages_lane(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let params = self.params;
         let package_facts = member_host.facts.and_then(|facts| Some((facts.packages.as_ref()?, &facts.etcd)));
         let mut work = package_facts.map_or_else(ReversibleActions::default, |(offered, etcd)| {
-            packages::install(offered, params.version, etcd, &params.token)
+            packages::install(offered, params.version(), etcd, &params.token)
         });
         let version_guard = Effect::Guard {
-            condition: binaries::is_installed(params.version, BIN_DIR),
+            condition: binaries::is_installed(params.version(), BIN_DIR),
             otherwise:
                 "the installed etcd version does not match the package version. Roll back and choose another source"
                     .into(),

@@ -7,7 +7,7 @@ use super::survey::Survey;
 use crate::error::CallError;
 use crate::steps::binaries::Release;
 use futures::future::join_all;
-use quorate_domain::etcd::version::Arch;
+use quorate_domain::etcd::version::{Arch, Version, default_candidates, suggested_version};
 use quorate_domain::hosts::packages::PackageManager;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -39,6 +39,18 @@ impl ResolvedRelease {
     }
 }
 
+/// The version for a caller that named none. If the source has no suitable release, or only the hosts can reach it,
+/// this is the best known release, and the checks decide.
+pub(crate) async fn default_version(params: &InstallParams, survey: &Survey, restored: Option<Version>) -> Version {
+    let facts: Vec<_> = survey.hosts.iter().map(|surveyed| surveyed.facts.as_ref().ok()).collect();
+    let arch = facts.iter().find_map(|facts| (*facts)?.arch).unwrap_or(Arch::Amd64);
+    let found = match params.source.releases_on(&facts) {
+        Some(available) => suggested_version(&available, restored),
+        None => releases::default_release(&params.download_url, restored, arch).await,
+    };
+    found.unwrap_or_else(|| default_candidates(restored)[0])
+}
+
 /// Determines the etcd release archive and its checksum for each CPU architecture among the surveyed hosts. The result
 /// has no releases if etcd is not installed from an archive.
 pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> ResolvedRelease {
@@ -55,7 +67,7 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
     let archive_targets = reachable.map(|(host, facts)| ArchiveTarget {
         host,
         arch: facts.arch,
-        needs_archive: facts.etcd.binary_version != Some(params.version),
+        needs_archive: facts.etcd.binary_version != Some(params.version()),
     });
     resolve_archives(params, archive_targets.collect()).await
 }
@@ -76,7 +88,7 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveT
     archs.sort_by_key(|a| a.release_name());
     archs.dedup();
     for arch in archs {
-        let archive = format!("{}.tar.gz", params.version.archive_stem(arch));
+        let archive = format!("{}.tar.gz", params.version().archive_stem(arch));
         match resolve_archive_digest(params, &probes, arch, &archive).await {
             Ok((sha256, trust)) => {
                 if trust == DigestTrust::Mirror {
@@ -138,7 +150,7 @@ async fn resolve_archive_digest(
     arch: Arch,
     archive: &str,
 ) -> Result<(String, DigestTrust), CallError> {
-    let (base, version) = (params.download_url.as_str(), params.version);
+    let (base, version) = (params.download_url.as_str(), params.version());
     if let Some(known) = releases::expected_digest(base, version, arch) {
         return Ok((known.to_owned(), DigestTrust::Shipped));
     }
@@ -154,7 +166,7 @@ async fn resolve_archive_digest(
 }
 
 fn release(params: &InstallParams, arch: Arch, sha256: &str) -> Release {
-    Release { version: params.version, arch, sha256: sha256.to_owned(), base_url: params.download_url.clone() }
+    Release { version: params.version(), arch, sha256: sha256.to_owned(), base_url: params.download_url.clone() }
 }
 
 /// One host's attempt to download SHA256SUMS, with the proxy variables that the archive's download will use.
@@ -175,7 +187,7 @@ impl DownloadProbe {
 }
 
 async fn probe_hosts(params: &InstallParams, hosts: &[ArchiveTarget<'_>]) -> Vec<DownloadProbe> {
-    let url = &releases::sums_url(&params.download_url, params.version);
+    let url = &releases::sums_url(&params.download_url, params.version());
     let reachable = hosts.iter().filter_map(|target| Some((target.host?, target.needs_archive)));
     let probes = reachable.map(|(host, needs_archive)| async move {
         DownloadProbe { host: host.name().to_owned(), needs_archive, sums: download_checksums(host, url).await }

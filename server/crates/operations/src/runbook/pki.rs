@@ -40,6 +40,11 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
     };
     match work {
         PkiWork::CreateCa { slot } => format!("new_ca {}", slot.as_str()),
+        PkiWork::CopyCa { .. } => {
+            "# Quorate exports no CA key. This creates a new CA, unless $PKI has current.crt and current.key.\n\
+             new_ca current"
+                .into()
+        }
         PkiWork::DiscardCa { slot } => format!("rm -f \"$PKI\"/{0}.crt \"$PKI\"/{0}.key", slot.as_str()),
         PkiWork::ActivateNextCa => {
             "for f in key crt; do [ ! -e \"$PKI/next.$f\" ] || mv \"$PKI/next.$f\" \"$PKI/current.$f\"; done".into()

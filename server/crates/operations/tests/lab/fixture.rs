@@ -104,7 +104,8 @@ impl LabFixture {
     pub fn install_params(&self, name: &str, hosts: std::ops::Range<usize>) -> Value {
         let member = |(host, _): &(HostSummary, Target)| json!({"host": host.id, "name": host.name});
         let members: Vec<Value> = self.inventory.hosts[hosts].iter().map(member).collect();
-        json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.inventory.mirror})
+        json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.inventory.mirror,
+               "scheme": "http", "daily_backup": false})
     }
 
     /// Starts a console on the existing inventory and store.

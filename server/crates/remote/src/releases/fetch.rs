@@ -3,11 +3,11 @@
 //!
 //! A `.part` file is renamed to the archive only after it is synced and its digest is verified.
 
-use super::{DigestTrust, DownloadProgress, archive_url, expected_digest, parse_sums, sums_url};
+use super::{DigestTrust, DownloadProgress, OFFICIAL_BASE, archive_url, expected_digest, parse_sums, sums_url};
 use crate::error::RemoteError;
 use crate::proxy;
 use futures::future::join_all;
-use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::etcd::version::{Arch, Version, default_candidates};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -54,6 +54,16 @@ pub async fn newest_available_version(base: &str, candidates: &[Version], arch: 
         None
     };
     timeout(VERSION_SEARCH_TIMEOUT, search).await.ok().flatten()
+}
+
+/// The version that a new cluster gets from `base` by default. `restored` is the version of its snapshot, if it has
+/// one. The official source has all releases, and is not queried.
+pub async fn default_release(base: &str, restored: Option<Version>, arch: Arch) -> Option<Version> {
+    let candidates = default_candidates(restored);
+    if base.trim_end_matches('/') == OFFICIAL_BASE {
+        return candidates.first().copied();
+    }
+    newest_available_version(base, &candidates, arch).await
 }
 
 async fn fetch_listed_digest(base: &str, version: Version, arch: Arch) -> Result<String, RemoteError> {

@@ -1,6 +1,7 @@
 //! Parameters of restores and quorum recovery. They do not include the typed confirmation, and a plan fills in all
 //! defaults.
 
+use crate::etcd::version::Version;
 use crate::ids::{ClusterId, HostId, SnapshotId};
 use crate::json_u64::JsonU64;
 use crate::operations::install::InstallParams;
@@ -90,11 +91,23 @@ pub struct RevertRestoreParams {
 pub struct RestoreNewParams {
     /// The snapshot to restore on all members.
     pub snapshot: SnapshotId,
-    /// Revision bump. A new cluster needs one only if existing clients will switch to it.
-    #[serde(default = "no_bump")]
-    pub bump: RevisionBump,
+    /// Revision bump. Default: calculated, or none for etcd before 3.5.10, which cannot bump revisions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub bump: Option<RevisionBump>,
+    /// Create a new CA. By default, the cluster gets the CA of the snapshot's cluster, so that the certificates of its
+    /// clients stay valid.
+    #[serde(default)]
+    pub new_ca: bool,
     /// The cluster to install.
     pub install: InstallParams,
+}
+
+impl RestoreNewParams {
+    pub fn bump(&self) -> RevisionBump {
+        let can_bump = self.install.version() >= Version::FIRST_WITH_REVISION_BUMP;
+        self.bump.unwrap_or(if can_bump { RevisionBump::Calculated } else { RevisionBump::Disabled })
+    }
 }
 
 /// The recovery source of a quorum recovery.
@@ -153,13 +166,19 @@ fn calculated_bump() -> RevisionBump {
     RevisionBump::Calculated
 }
 
-fn no_bump() -> RevisionBump {
-    RevisionBump::Disabled
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_cluster_gets_a_revision_bump_if_its_etcd_has_one() {
+        let bump = |version: &str| {
+            let install = serde_json::json!({"name": "a", "members": [], "version": version});
+            let params = serde_json::json!({"snapshot": SnapshotId::from_random([1; 10]), "install": install});
+            serde_json::from_value::<RestoreNewParams>(params).expect("valid").bump()
+        };
+        assert_eq!([bump("3.5.10"), bump("3.5.9")], [RevisionBump::Calculated, RevisionBump::Disabled]);
+    }
 
     #[test]
     fn rejects_a_zero_or_too_large_revision_bump() {

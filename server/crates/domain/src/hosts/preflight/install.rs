@@ -19,7 +19,7 @@ pub fn install_checks(
     // New certificates are valid from an hour ago.
     let minutes_behind = -facts.clock_offset_millis / 60_000;
     if let Some(clock) = checks.iter_mut().find(|check| check.is(CheckKind::Clock))
-        && params.scheme == crate::clusters::Scheme::Https
+        && params.scheme() == crate::clusters::Scheme::Https
         && minutes_behind >= 59
     {
         clock.verdict = Verdict::Fail;

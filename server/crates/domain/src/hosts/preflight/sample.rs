@@ -13,8 +13,7 @@ pub fn host() -> HostSummary {
 }
 
 pub fn params() -> InstallParams {
-    InstallParams::new(
-        "demo",
-        vec![InstallMember { host: HostId::from_random([1; 10]), name: String::new(), address: String::new() }],
-    )
+    let members =
+        vec![InstallMember { host: HostId::from_random([1; 10]), name: String::new(), address: String::new() }];
+    InstallParams { version: Some(crate::etcd::version::Version::new(3, 5, 16)), ..InstallParams::new("demo", members) }
 }

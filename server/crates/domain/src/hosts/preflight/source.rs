@@ -12,7 +12,7 @@ const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
 pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams, bin_dir: &str) -> Check {
     let (verdict, message, advice) = match params.source {
-        BinarySource::Installed => check_installed(facts, params.version, bin_dir),
+        BinarySource::Installed => check_installed(facts, params.version(), bin_dir),
         BinarySource::Download | BinarySource::Push => {
             check_archive(facts, params.source == BinarySource::Push, bin_dir)
         }
@@ -21,7 +21,7 @@ pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams
             format!("the members run {bin_dir}/etcd, but packages install etcd in {BIN_DIR}"),
             "Install etcd from a release archive".into(),
         ),
-        BinarySource::Package => check_package(facts.packages.as_ref(), params.version),
+        BinarySource::Package => check_package(facts.packages.as_ref(), params.version()),
     };
     check("binaries", name, verdict, message, &advice)
 }
@@ -133,7 +133,7 @@ mod tests {
                 facts.etcd.binaries = names.iter().map(|name| ((*name).to_owned(), String::new())).collect();
             })
         };
-        let required_version = sample::params().version;
+        let required_version = sample::params().version();
         assert_eq!(verdict(required_version, &BINARIES).0, Verdict::Pass);
         assert_eq!(verdict(Version::new(3, 5, 15), &BINARIES), (Verdict::Fail, "/usr/bin/etcd is 3.5.15".into()));
         let missing = (Verdict::Fail, "missing in /usr/bin: etcdctl, etcdutl".into());

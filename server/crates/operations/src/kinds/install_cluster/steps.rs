@@ -7,7 +7,7 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewC
 use crate::plan::{Lane, Step, StepRole};
 use crate::provision::{Provision, ProvisionHost};
 use crate::steps::{ReversibleActions, accounts};
-use quorate_domain::clusters::Scheme;
+use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::etcd::conf::{CONF_PATH, EtcdConf, InitialState, Setting};
 use quorate_domain::operations::install::InstallParams;
 use quorate_domain::pki::CaSlot;
@@ -16,7 +16,7 @@ const LEADER_WAIT_SECONDS: u32 = 60;
 
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.preparation_steps();
-    steps.extend(create_ca_step(params, target));
+    steps.extend(create_ca_step(params, target, None));
     steps.push(write_files(params, hosts, target, InitialState::New));
     steps.extend(start(hosts, target));
     steps.push(agreement_step(target));
@@ -41,15 +41,26 @@ pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTa
     step
 }
 
-pub(in crate::kinds) fn create_ca_step(params: &InstallParams, target: &ClusterTarget) -> Option<Step> {
-    let (access, slot) = (target.access.clone().filter(|_| params.scheme == Scheme::Https)?, CaSlot::Current);
+/// Gives a TLS cluster the CA of `source`, or else a new CA.
+pub(in crate::kinds) fn create_ca_step(
+    params: &InstallParams,
+    target: &ClusterTarget,
+    source: Option<&ClusterRecord>,
+) -> Option<Step> {
+    let (access, slot) = (target.access.clone().filter(|_| params.scheme() == Scheme::Https)?, CaSlot::Current);
     let credentials =
         PkiWork::ConsoleCredentials { access, issuer: Some(slot), trust: vec![slot], extra_pem: String::new() };
+    let (ca, title) = match source {
+        Some(source) => (
+            PkiWork::CopyCa { from: source.id.clone() },
+            format!("Copy the CA of {}, and create the console's client certificate", source.name),
+        ),
+        None => (PkiWork::CreateCa { slot }, "Create the cluster's CA and the console's client certificate".to_owned()),
+    };
     let actions = ReversibleActions {
-        actions: vec![PkiWork::CreateCa { slot }.into(), credentials.into()],
+        actions: vec![ca.into(), credentials.into()],
         undo: vec![PkiWork::DiscardCa { slot }.into()],
     };
-    let title = "Create the cluster's CA and the console's client certificate";
     Some(Step::new("create_ca", title, vec![Lane::new(LaneLocation::Console, actions)]).with_role(StepRole::CreateCa))
 }
 
@@ -59,8 +70,8 @@ pub(in crate::kinds) fn write_files(
     target: &ClusterTarget,
     state: InitialState,
 ) -> Step {
-    let tls = params.scheme == Scheme::Https;
-    let title = match params.scheme {
+    let tls = params.scheme() == Scheme::Https;
+    let title = match params.scheme() {
         Scheme::Http => "Write etcd.conf, the systemd unit and its drop-in",
         Scheme::Https => "Write etcd.conf, the certificates, the systemd unit and its drop-in",
     };
@@ -151,11 +162,11 @@ fn render_conf(
         initial_cluster: target.members.iter().map(|m| (m.name.clone(), m.peer_url.clone())).collect(),
         peer_url: member.peer_url.clone(),
         client_url: member.client_url.clone(),
-        local_client_url: format!("{}://localhost:{}", params.scheme.as_str(), params.client_port),
+        local_client_url: format!("{}://localhost:{}", params.scheme().as_str(), params.client_port),
         settings,
     }
     .render();
-    if params.scheme == Scheme::Http {
+    if params.scheme() == Scheme::Http {
         return conf_without_tls;
     }
     // Editing the console's own YAML cannot fail. If it did, etcd would refuse https listeners without certificates.
@@ -202,9 +213,9 @@ pub(in crate::kinds) fn verify_step(
 fn register_action(params: &InstallParams, target: &ClusterTarget) -> Action {
     Effect::RegisterCluster(NewCluster {
         name: params.name.clone(),
-        scheme: params.scheme,
+        scheme: params.scheme(),
         reach: params.reach,
-        version: params.version,
+        version: params.version(),
         token: params.token.clone(),
         quota: params.quota,
         members: target.members.iter().map(|m| m.clone().into_record(&params.data_dir)).collect(),

@@ -85,8 +85,12 @@ async fn reinstall_binaries(
     let (facts, binary) = (&host.facts, &config.binary);
     for source in [BinarySource::Download, BinarySource::Push] {
         let transfer = if source == BinarySource::Push { binaries::push } else { binaries::download };
-        let params =
-            InstallParams { version, source, download_url: download_url.into(), ..InstallParams::new("", Vec::new()) };
+        let params = InstallParams {
+            version: Some(version),
+            source,
+            download_url: download_url.into(),
+            ..InstallParams::new("", Vec::new())
+        };
         let archive_target = ArchiveTarget { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
         let resolved = resolve_archives(&params, vec![archive_target]).await;
         let available = resolved.checks.iter().all(|check| check.verdict != Verdict::Fail);

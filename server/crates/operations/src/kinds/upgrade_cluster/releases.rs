@@ -139,7 +139,7 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
         hosts.map(|(host, arch)| ArchiveTarget { host, arch, needs_archive: true }).collect()
     };
     let install = |&version: &Version| InstallParams {
-        version,
+        version: Some(version),
         source: source.clone(),
         download_url: base_url.into(),
         ..InstallParams::new("", Vec::new())

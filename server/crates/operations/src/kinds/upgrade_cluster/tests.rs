@@ -26,7 +26,11 @@ fn plan_with(kind: OperationKind, context: &PlanningContext, running: &str, path
     let (nodes, path) = (nodes(context, running), versions(path));
     let to = *path.last().expect("a target");
     let archive = |&version: &Version| {
-        let params = InstallParams { version, download_url: "http://mirror".into(), ..InstallParams::new("", vec![]) };
+        let params = InstallParams {
+            version: Some(version),
+            download_url: "http://mirror".into(),
+            ..InstallParams::new("", vec![])
+        };
         (version, ResolvedRelease::from_archive(&params, Arch::Amd64, "ab"))
     };
     let archives = path.iter().map(archive).collect();

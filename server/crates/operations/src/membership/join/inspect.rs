@@ -261,7 +261,7 @@ async fn fill_addresses_and_source(
         }
     }
     if request.source.is_none() {
-        params.source = default_binary_source(packaged, params.version, &facts);
+        params.source = default_binary_source(packaged, params.version(), &facts);
     }
     facts
 }

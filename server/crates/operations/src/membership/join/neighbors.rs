@@ -70,8 +70,8 @@ fn shared_binary_check(host: &str, installed: &EtcdFacts, params: &InstallParams
     let has_etcd = installed.binaries.iter().any(|(name, _)| name == "etcd");
     let (message, advice) = if params.source == BinarySource::Package {
         ("installing the package could restart another cluster's member".to_owned(), "Select another source")
-    } else if has_etcd && installed.binary_version != Some(params.version) {
-        let message = format!("etcd {} would replace a binary that another cluster's member may use", params.version);
+    } else if has_etcd && installed.binary_version != Some(params.version()) {
+        let message = format!("etcd {} would replace a binary that another cluster's member may use", params.version());
         (message, "Upgrade the clusters to the same version first, or select another host")
     } else {
         return None;
@@ -183,7 +183,7 @@ mod tests {
             ..EtcdFacts::default()
         };
         assert_eq!(shared_binary_check("lab4", &EtcdFacts::default(), &params), None);
-        assert_eq!(shared_binary_check("lab4", &installed(params.version), &params), None);
+        assert_eq!(shared_binary_check("lab4", &installed(params.version()), &params), None);
         assert!(shared_binary_check("lab4", &installed(Version::new(3, 4, 23)), &params).is_some());
         let packaged = InstallParams { source: BinarySource::Package, ..params };
         assert!(shared_binary_check("lab4", &EtcdFacts::default(), &packaged).is_some());
