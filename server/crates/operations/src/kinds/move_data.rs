@@ -49,6 +49,7 @@ pub(super) async fn plan(planner: &Planner, mut params: MoveDataParams) -> Resul
     }
 
     let members = context.leader_last(|member| params.members.is_empty() || params.members.contains(&member.listed.id));
+    params.members = members.iter().map(|member| member.listed.id).collect();
     let inspections: Vec<_> = members.iter().map(|member| inspect(member, &params)).collect();
     let moves = members.iter().copied().zip(join_all(inspections).await).collect();
     build_plan(&context, &params, moves)
