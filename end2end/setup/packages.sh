@@ -21,6 +21,7 @@ for kind in "$@"; do
       want nft nftables
       have mkfs.xfs || [[ -x /sbin/mkfs.xfs ]] || lacking+=(xfsprogs)
       want python3 python3 ;;
+    jq) want jq jq ;;
     rpm) want rpm rpm ;;
     faketime) want faketime faketime ;;
     vm) want qemu-system-x86_64 qemu-system-x86 ;;

@@ -25,7 +25,7 @@ packaging_tools() {
 
 soak_tools() {
   packaging_tools
-  end2end/setup/packages.sh vm faketime
+  end2end/setup/packages.sh vm faketime jq
   end2end/setup/tools.sh patroni alerting nginx ansible age python-client
 }
 
