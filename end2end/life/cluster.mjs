@@ -87,12 +87,12 @@ export class Cluster {
     }, TICK_MILLIS);
   }
 
-  /** Checks that the console can log in, and that only the model's warnings last. */
+  /** Checks that the console can log in, and that no warning lasts. */
   async verify(model) {
     await this.api.healthy(NAME, model.members.length, 60);
     assert.equal((await this.call("GET", "/etcd-auth")).enabled, model.data.authentication);
 
     const warnings = async () => (await this.call("GET", "/findings")).map(({ finding }) => finding).filter(({ severity }) => severity !== "advice");
-    await expect.poll(warnings, { timeout: 120_000 }).toMatchObject(model.warnings.map((code) => ({ code })));
+    await expect.poll(warnings, { timeout: 120_000 }).toEqual([]);
   }
 }

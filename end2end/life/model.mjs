@@ -11,14 +11,13 @@ export function picker(seed) {
 }
 
 export class Model {
-  /** Everything that a restore brings back. `passwords` omits the console's user, whose login must always work. */
+  /** The contents of the database. `passwords` omits the console's user, whose login must always work. */
   data = { keys: {}, authentication: false, passwords: {} };
   settings = { quota: 2 ** 31, snapshot_count: undefined };
   dataDir = "/var/lib/etcd";
   tls = false;
   recording = false;
   wasRestored = false;
-  authenticationLost = false;
 
   snapshots = [];
   moments = [];
@@ -34,10 +33,6 @@ export class Model {
     return VERSIONS[this.release];
   }
 
-  get warnings() {
-    return this.authenticationLost ? ["authentication_lost"] : [];
-  }
-
   capture(details) {
     return { data: structuredClone(this.data), release: this.release, tls: this.tls, ...details };
   }
@@ -51,7 +46,10 @@ export class Model {
   restore(source, keptOn = this.members) {
     this.wasRestored = true;
     this.replaced.push(this.capture({ keptOn }));
-    this.#load(source.data);
+    const { authentication, passwords } = this.data;
+    this.data = structuredClone(source.data);
+    this.data.authentication ||= authentication;
+    if (keptOn.length > 0 && passwords.root) this.data.passwords = passwords;
   }
 
   revertRefusals() {
@@ -65,7 +63,7 @@ export class Model {
   }
 
   revert() {
-    this.#load(this.replaced.pop().data);
+    this.data = this.replaced.pop().data;
   }
 
   move(from, to) {
@@ -80,11 +78,5 @@ export class Model {
 
   setAuthentication(enabled) {
     this.data.authentication = enabled;
-    this.authenticationLost = false;
-  }
-
-  #load(data) {
-    this.authenticationLost = !data.authentication && (this.data.authentication || this.authenticationLost);
-    this.data = structuredClone(data);
   }
 }

@@ -172,7 +172,8 @@ async function restoreLatestTwice(life) {
 }
 
 /** All members but one lose their data, or the only member does. */
-async function recover({ cluster, model, pick }) {
+async function recover(life) {
+  const { cluster, model, pick } = life;
   const survivors = model.members.length > 1 ? [pick(model.members)] : [];
   for (const host of model.members.filter((member) => !survivors.includes(member))) {
     onHost(host, `systemctl stop etcd && rm -r ${model.dataDir}/member`);
@@ -183,8 +184,11 @@ async function recover({ cluster, model, pick }) {
     [{ from: "snapshot", snapshot: snapshot.id }, snapshot],
     ...survivors.map((host) => [{ from: "survivor", host: cluster.hosts.get(host).id }, model.capture()]),
   ]);
+  const { authentication } = model.data;
   await cluster.operate("rescue_cluster", { way });
   model.restore(source, survivors);
+  // The users were lost with the data, and the snapshot is older than they were.
+  if (authentication && !model.data.passwords.root) await setUsers(life);
 }
 
 /** All members start over behind the console's back, and the finding's fix brings the data back. */
@@ -203,7 +207,8 @@ async function loseData(life) {
 
 async function revert(life) {
   const { cluster, model } = life;
-  const operation = await cluster.operate("return_from_restore", {}, { refusals: model.revertRefusals() });
+  const disable_authentication = model.replaced.at(-1)?.data.authentication === false;
+  const operation = await cluster.operate("return_from_restore", { disable_authentication }, { refusals: model.revertRefusals() });
   if (!operation) return;
 
   await rememberSafetySnapshot(life, operation, model.capture());

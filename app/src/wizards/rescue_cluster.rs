@@ -11,7 +11,7 @@ mod sources;
 mod survivors;
 mod unreachable_hosts;
 
-use super::restore_fields::BumpFields;
+use super::restore_fields::{BumpFields, UserFields};
 use crate::clock::{Clock, browser_now, sleep};
 use crate::components::RequestTask;
 use crate::components::display::{DataTable, Note, ProblemBox, Tone, text_note, time};
@@ -66,6 +66,7 @@ struct RecoveryWizard {
     excluded: RwSignal<Vec<HostId>>,
     urls: UrlFields,
     bump: BumpFields,
+    users: UserFields,
     token: RwSignal<String>,
     task: RequestTask,
     plan: RwSignal<Option<PlanView>>,
@@ -87,6 +88,7 @@ impl RecoveryWizard {
             excluded: RwSignal::new(Vec::new()),
             urls: UrlFields::new(view),
             bump: BumpFields::new(),
+            users: UserFields::default(),
             token: RwSignal::new(String::new()),
             task: RequestTask::new(),
             plan: RwSignal::new(None),
@@ -197,6 +199,7 @@ impl RecoveryWizard {
         let token = self.task.field_error("token");
         let warnings = self.select(|report| report.membership.warnings().collect::<Vec<String>>());
         let warning_note = |text: String| text_note(Tone::Risk, text);
+        let is_snapshot = memo(move || self.source.read().starts_with("snapshot "));
         let inspected_ago = move || self.inspected_at.get().map(time::ago);
         let fields = view! {
             {sources::panel(self)}
@@ -212,6 +215,7 @@ impl RecoveryWizard {
                 </section>
             </details>
             {self.bump.view(self.task)}
+            {move || is_snapshot.get().then(|| self.users.view())}
             {self.urls.view(self.task)}
             <details class="panel">
                 <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
@@ -232,6 +236,7 @@ impl RecoveryWizard {
         let unfenced = unfenced.map_err(|error| errors.push(error)).ok();
         let bump = self.bump.bump().map_err(|error| errors.push(error)).ok();
         let (Some(source), Some(unfenced), Some(bump)) = (source, unfenced, bump) else { return Err(errors) };
+        let is_snapshot = matches!(source.source, RecoverySource::Snapshot { .. });
         let (source, token) = (Some(source.source.clone()), self.token.read_untracked().trim().to_owned());
         let (cluster, excluded_host_ids) = (
             self.cluster.get_value(),
@@ -246,6 +251,8 @@ impl RecoveryWizard {
                 excluded: excluded_host_ids,
                 urls: self.urls.urls(),
                 bump,
+                snapshot_users: is_snapshot && self.users.snapshot_users.get_untracked(),
+                disable_authentication: is_snapshot && self.users.disable_authentication.get_untracked(),
                 token,
             },
         )

@@ -4,7 +4,7 @@
 
 use crate::components::RequestTask;
 use crate::components::display::{empty_state_with_action, time};
-use crate::components::forms::{ButtonVariant, Field, RadioOption, link_button, radio_group};
+use crate::components::forms::{ButtonVariant, CheckBox, Field, RadioOption, link_button, radio_group};
 use crate::data::{BoxedView, memo};
 use crate::{format, routes};
 use leptos::prelude::*;
@@ -79,6 +79,27 @@ impl BumpFields {
                 {move || field()}
             </details>
             <p class="field-error" aria-live="polite">{move || group_error()}</p>
+        }
+        .boxed()
+    }
+}
+
+/// The exceptions to the rule that a restore keeps the current etcd users.
+#[derive(Clone, Copy, Default)]
+pub(super) struct UserFields {
+    pub snapshot_users: RwSignal<bool>,
+    pub disable_authentication: RwSignal<bool>,
+}
+
+impl UserFields {
+    pub(super) fn view(self) -> AnyView {
+        let is_default = move || !self.snapshot_users.get() && !self.disable_authentication.get();
+        view! {
+            <details class="panel">
+                <summary><h2>"etcd users"</h2><span class="muted">{move || is_default().then_some("keep the current ones")}</span></summary>
+                <CheckBox label="Use the snapshot's users, passwords and roles" name="snapshot_users" value=self.snapshot_users/>
+                <CheckBox label="Turn authentication off, so that every client can read and change all keys" name="disable_authentication" value=self.disable_authentication/>
+            </details>
         }
         .boxed()
     }

@@ -2,7 +2,7 @@
 //!
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
-use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot_view};
+use super::restore_fields::{BumpFields, SnapshotPicker, UserFields, data_loss_message, no_snapshot_view};
 use crate::components::RequestTask;
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
@@ -49,6 +49,7 @@ fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapsho
         cluster: StoredValue::new(view.id.clone()),
         picker,
         bump: BumpFields::new(),
+        users: UserFields::default(),
         token: RwSignal::new(String::new()),
         task: RequestTask::new(),
         plan: RwSignal::new(None),
@@ -62,6 +63,7 @@ struct RestoreForm {
     cluster: StoredValue<ClusterId>,
     picker: SnapshotPicker,
     bump: BumpFields,
+    users: UserFields,
     token: RwSignal<String>,
     task: RequestTask,
     plan: RwSignal<Option<PlanView>>,
@@ -84,7 +86,14 @@ impl RestoreForm {
         let token = self.token.read_untracked().trim().to_owned();
         plan_request(
             OperationKind::RestoreInPlace,
-            &RestoreInPlaceParams { cluster: self.cluster.get_value(), snapshot, bump, token },
+            &RestoreInPlaceParams {
+                cluster: self.cluster.get_value(),
+                snapshot,
+                bump,
+                snapshot_users: self.users.snapshot_users.get_untracked(),
+                disable_authentication: self.users.disable_authentication.get_untracked(),
+                token,
+            },
         )
     }
 
@@ -107,6 +116,7 @@ impl RestoreForm {
                 {self.data_loss_note(view)}
             </section>
             {self.bump.view(self.task)}
+            {self.users.view()}
             <details class="panel">
                 <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
                 <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A restored cluster needs a new token so that old members cannot rejoin."/>

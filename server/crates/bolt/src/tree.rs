@@ -6,6 +6,7 @@ use crate::page::{
     BRANCH_PAGE_FLAG, BUCKET_FLAG, Bucket, CLUSTER_BUCKET, HEADER_BYTES, KEY_BUCKET, LEAF_PAGE_FLAG, META_BUCKET,
     META_BYTES, MajorMinor, Meta, Page, parse_meta, parse_revision,
 };
+use std::collections::BTreeMap;
 
 /// Supported page sizes. Linux uses 4096.
 const PAGE_SIZES: [u64; 7] = [4096, 1024, 2048, 8192, 16384, 32768, 65536];
@@ -53,25 +54,37 @@ pub async fn cluster_version(file: &impl ReadAt) -> Result<Option<MajorMinor>, S
 
 /// Returns the JSON record of each member in the database.
 pub async fn members(file: &impl ReadAt) -> Result<Vec<Vec<u8>>, String> {
+    Ok(entries(file, MEMBERS_BUCKET, MAX_MEMBER_PAGES).await?.into_values().collect())
+}
+
+/// Returns all entries of a small bucket. `max_pages` bounds the walk of a damaged tree.
+pub async fn entries(
+    file: &impl ReadAt,
+    bucket: &[u8],
+    max_pages: usize,
+) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, String> {
     let tree = Tree::open(file).await?;
-    let root = tree.leaf(tree.root, Some(MEMBERS_BUCKET)).await?;
-    let mut pages = match Page(&root).get(MEMBERS_BUCKET).as_ref().and_then(Bucket::from_value) {
+    let root = tree.leaf(tree.root, Some(bucket)).await?;
+    let mut pages = match Page(&root).get(bucket).as_ref().and_then(Bucket::from_value) {
         None => Vec::new(),
         Some(Bucket::Inline(bytes)) => vec![bytes.to_vec()],
         Some(Bucket::Root(id)) => vec![tree.page(id).await?],
     };
-    let mut values = Vec::new();
-    for _ in 0..MAX_MEMBER_PAGES {
-        let Some(bytes) = pages.pop() else { return Ok(values) };
+    let (mut entries, mut page_count) = (BTreeMap::new(), 1);
+    while let Some(bytes) = pages.pop() {
         let page = Page(&bytes);
-        for i in 0..page.count().min(MAX_MEMBER_PAGES) {
-            match page.flags() {
-                BRANCH_PAGE_FLAG => pages.push(tree.page(page.branch(i).ok_or(CORRUPT_MESSAGE)?.1).await?),
-                _ => values.push(page.leaf(i).ok_or(CORRUPT_MESSAGE)?.2.to_vec()),
+        for i in 0..page.count() {
+            if page.flags() == BRANCH_PAGE_FLAG {
+                page_count += 1;
+                let (_, child) = page.branch(i).filter(|_| page_count <= max_pages).ok_or(CORRUPT_MESSAGE)?;
+                pages.push(tree.page(child).await?);
+            } else {
+                let (key, _, value) = page.leaf(i).ok_or(CORRUPT_MESSAGE)?;
+                entries.insert(key.to_vec(), value.to_vec());
             }
         }
     }
-    Err(CORRUPT_MESSAGE.into())
+    Ok(entries)
 }
 
 struct Tree<'a, P> {

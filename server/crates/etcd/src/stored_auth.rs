@@ -1,9 +1,9 @@
 //! Reads and changes the users in a database file, so that no password from the time of a snapshot is needed.
 //!
-//! All functions block. A change is not atomic, so apply it only to a temporary copy.
+//! Functions that take a path block. A change is not atomic, so apply it only to a temporary copy.
 
 use prost::Message;
-use quorate_bolt::{Reader, Writer, append_checksum};
+use quorate_bolt::{ReadAt, Reader, Writer, append_checksum};
 use quorate_domain::etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
 use quorate_domain::etcd::restored_auth::SnapshotAuth;
 use secrecy::{ExposeSecret, SecretString};
@@ -16,6 +16,9 @@ const SETTINGS_BUCKET: &[u8] = b"auth";
 const USERS_BUCKET: &[u8] = b"authUsers";
 const ROLES_BUCKET: &[u8] = b"authRoles";
 const ENABLED_KEY: &[u8] = b"authEnabled";
+const REVISION_KEY: &[u8] = b"authRevision";
+/// Enough for about 50,000 users.
+const MAX_BUCKET_PAGES: usize = 4096;
 
 /// etcd's default.
 const BCRYPT_COST: u32 = 10;
@@ -64,26 +67,74 @@ impl Permission {
     }
 }
 
-pub fn read(database: &Path) -> io::Result<SnapshotAuth> {
-    let mut reader = Reader::open(File::open(database)?)?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let enabled = entries(&mut reader, SETTINGS_BUCKET)?.get(ENABLED_KEY).is_some_and(|value| value[..] == [1]);
-    let (mut auth, mut root_password_hashes) = (EtcdAuth { enabled, ..EtcdAuth::default() }, BTreeMap::new());
+type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
-    for (name, value) in entries(&mut reader, USERS_BUCKET)? {
-        let User { password_hash, roles, .. } = User::decode(&*value)?;
-        let user = EtcdUser { name: text(&name), roles };
-        if user.is_root() {
-            root_password_hashes.insert(text(&name), text(&password_hash));
+/// All that etcd stores about authentication, with the password hashes.
+pub struct AuthBuckets {
+    settings: Entries,
+    users: Entries,
+    roles: Entries,
+}
+
+impl AuthBuckets {
+    pub fn read(database: &Path) -> io::Result<Self> {
+        let mut reader = Reader::open(File::open(database)?)?;
+        let mut read = |bucket| entries(&mut reader, bucket);
+        Ok(Self { settings: read(SETTINGS_BUCKET)?, users: read(USERS_BUCKET)?, roles: read(ROLES_BUCKET)? })
+    }
+
+    /// Reads only the pages of these buckets, for a database on another host.
+    pub async fn read_at(file: &impl ReadAt) -> Result<Self, String> {
+        let read = |bucket| quorate_bolt::entries(file, bucket, MAX_BUCKET_PAGES);
+        let (settings, users, roles) =
+            (read(SETTINGS_BUCKET).await?, read(USERS_BUCKET).await?, read(ROLES_BUCKET).await?);
+        if read(SETTINGS_BUCKET).await? != settings {
+            return Err("the users changed while they were read".into());
         }
-        auth.users.push(user);
+        Ok(Self { settings, users, roles })
     }
 
-    for (name, value) in entries(&mut reader, ROLES_BUCKET)? {
-        let permissions = Role::decode(&*value)?.permissions.iter().map(Permission::to_domain).collect();
-        auth.roles.push(EtcdRole { name: text(&name), permissions });
+    /// etcd increases it with each change of a user or a role, and rejects tokens from an earlier revision.
+    pub fn revision(&self) -> u64 {
+        self.settings.get(REVISION_KEY).and_then(|value| value[..].try_into().ok()).map_or(0, u64::from_be_bytes)
     }
-    Ok(SnapshotAuth { auth, root_password_hashes })
+
+    pub fn decode(&self) -> io::Result<SnapshotAuth> {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let enabled = self.settings.get(ENABLED_KEY).is_some_and(|value| value[..] == [1]);
+        let (mut auth, mut root_password_hashes) = (EtcdAuth { enabled, ..EtcdAuth::default() }, BTreeMap::new());
+
+        for (name, value) in &self.users {
+            let User { password_hash, roles, .. } = User::decode(&**value)?;
+            let user = EtcdUser { name: text(name), roles };
+            if user.is_root() {
+                root_password_hashes.insert(text(name), text(&password_hash));
+            }
+            auth.users.push(user);
+        }
+
+        for (name, value) in &self.roles {
+            let permissions = Role::decode(&**value)?.permissions.iter().map(Permission::to_domain).collect();
+            auth.roles.push(EtcdRole { name: text(name), permissions });
+        }
+        Ok(SnapshotAuth { auth, root_password_hashes })
+    }
+}
+
+pub fn read(database: &Path) -> io::Result<SnapshotAuth> {
+    AuthBuckets::read(database)?.decode()
+}
+
+/// Replaces the users and roles with those of `current`, and the setting with `enabled`. `None` keeps that part.
+pub fn replace(database: &Path, current: Option<AuthBuckets>, enabled: Option<bool>) -> io::Result<()> {
+    let stored = AuthBuckets::read(database)?;
+    let revision = stored.revision().max(current.as_ref().map_or(0, AuthBuckets::revision)).saturating_add(1);
+
+    let mut settings = stored.settings.clone();
+    settings.insert(REVISION_KEY.to_vec(), revision.to_be_bytes().to_vec());
+    settings.extend(enabled.map(|enabled| (ENABLED_KEY.to_vec(), vec![u8::from(enabled)])));
+    let AuthBuckets { users, roles, .. } = current.unwrap_or(stored);
+    write(database, &[(SETTINGS_BUCKET, settings), (USERS_BUCKET, users), (ROLES_BUCKET, roles)])
 }
 
 /// Whether `user` has this password and the role `root`.
@@ -120,7 +171,7 @@ pub fn disable(database: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn entries(reader: &mut Reader<File>, bucket: &[u8]) -> io::Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+fn entries(reader: &mut Reader<File>, bucket: &[u8]) -> io::Result<Entries> {
     let mut entries = BTreeMap::new();
     reader.scan(bucket, |key, value| {
         entries.insert(key.to_vec(), value.to_vec());
@@ -129,15 +180,19 @@ fn entries(reader: &mut Reader<File>, bucket: &[u8]) -> io::Result<BTreeMap<Vec<
     Ok(entries)
 }
 
-/// Sets one entry, and ends the file with a new etcd checksum.
 fn put(database: &Path, bucket: &[u8], key: &[u8], value: Vec<u8>) -> io::Result<()> {
-    let mut reader = Reader::open(File::options().read(true).write(true).open(database)?)?;
-    let mut entries = entries(&mut reader, bucket)?;
+    let mut entries = entries(&mut Reader::open(File::open(database)?)?, bucket)?;
     entries.insert(key.to_vec(), value);
+    write(database, &[(bucket, entries)])
+}
 
-    let mut writer = Writer::append(reader)?;
-    entries.iter().try_for_each(|(key, value)| writer.put(key, value))?;
-    writer.end_bucket(bucket)?;
+/// Replaces buckets, and ends the file with a new etcd checksum.
+fn write(database: &Path, buckets: &[(&[u8], Entries)]) -> io::Result<()> {
+    let mut writer = Writer::append(Reader::open(File::options().read(true).write(true).open(database)?)?)?;
+    for (bucket, entries) in buckets {
+        entries.iter().try_for_each(|(key, value)| writer.put(key, value))?;
+        writer.end_bucket(bucket)?;
+    }
     let mut file = writer.finish()?;
 
     file.set_len(file.metadata()?.len() / SECTOR_BYTES * SECTOR_BYTES)?;

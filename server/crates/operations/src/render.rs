@@ -153,7 +153,9 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
         }
         SnapshotWork::SaveFenced(data) => EffectView::Record { description: data.summary() },
         SnapshotWork::Fetch(snapshot) => {
-            EffectView::Record { description: format!("fetch {} from backup storage", snapshot.name) }
+            let change = snapshot.auth.as_ref().map(|change| format!("; in this copy, {}", change.summary()));
+            let description = format!("fetch {} from backup storage{}", snapshot.name, change.unwrap_or_default());
+            EffectView::Record { description }
         }
         SnapshotWork::Upload { snapshot, path } => EffectView::Run {
             host,

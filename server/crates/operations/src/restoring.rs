@@ -15,7 +15,7 @@ pub(crate) use member_checks::{member_list_check, unregistered_host_check, unusa
 pub(crate) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 
 use crate::context::Planner;
-use crate::effect::SnapshotRef;
+use crate::effect::{AuthChange, SnapshotRef};
 use crate::error::PlanError;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, V2_DATA_WARNING, calculate_bump};
@@ -249,8 +249,15 @@ pub(crate) fn initial_revision(snapshot: &Snapshot, bump: RevisionBump) -> Optio
 }
 
 /// The plan's reference to a snapshot, and whether it has an etcd checksum that etcdutl can verify.
-pub(crate) fn snapshot_ref(snapshot: &Snapshot, login: Option<&SecretId>) -> (SnapshotRef, bool) {
-    (SnapshotRef { login: login.cloned(), ..snapshot.into() }, snapshot.etcd_checksum_valid == Some(true))
+pub(crate) fn snapshot_ref(
+    snapshot: &Snapshot,
+    login: Option<&SecretId>,
+    auth: Option<&AuthChange>,
+) -> (SnapshotRef, bool) {
+    (
+        SnapshotRef { login: login.cloned(), auth: auth.cloned().map(Box::new), ..snapshot.into() },
+        snapshot.etcd_checksum_valid == Some(true),
+    )
 }
 
 #[cfg(test)]

@@ -1,21 +1,20 @@
 //! Restores after etcd's users, passwords or authentication setting have changed.
 
 use super::cluster::LabCluster;
-use crate::console_loss::wait_for_finding;
 use crate::ctl::Ctl;
 use crate::support::assert_contains_all;
 use quorate_testkit::app::text;
-use quorate_testkit::json::ReplyExt;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 async fn set_password(cluster: &LabCluster, user: &str, password: &str) {
     cluster.put_auth_resource(&format!("etcd-users/{user}"), json!({"password": password, "roles": ["root"]})).await;
 }
 
-async fn restore(cluster: &LabCluster, snapshot: &str, warnings: &[&str]) {
-    let params = json!({"cluster": cluster.id, "snapshot": snapshot});
+async fn restore(cluster: &LabCluster, snapshot: &str, mut params: Value, warnings: &[&str]) {
+    (params["cluster"], params["snapshot"]) = (json!(cluster.id), json!(snapshot));
     assert_contains_all(&cluster.plan("restore_in_place", params.clone()).await["warnings"].to_string(), warnings);
 
     let (app, keys) = (&cluster.env.app, format!("/clusters/{}/keys?prefix=/", cluster.id));
@@ -34,7 +33,7 @@ async fn latest_is(cluster: &LabCluster, snapshot: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_restore_and_revert_bring_back_every_password_except_the_consoles() {
+async fn soak_restore_with_the_snapshots_users_and_revert_bring_back_every_password_except_the_consoles() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.run("set_authentication", cluster.auth_params(true)).await;
     set_password(&cluster, "app", "first").await;
@@ -45,7 +44,13 @@ async fn soak_restore_and_revert_bring_back_every_password_except_the_consoles()
     }
     cluster.take_snapshot().await;
 
-    restore(&cluster, &snapshot, &["resets the etcd user quorate", "removed: later.", "goes back: app."]).await;
+    restore(
+        &cluster,
+        &snapshot,
+        json!({"snapshot_users": true}),
+        &["resets the etcd user quorate", "removed: later.", "goes back: app."],
+    )
+    .await;
     for (login, works) in [("app:first", true), ("quorate:second", true), ("later:second", false), ("", false)] {
         assert_eq!(cluster.can_write(login, "/a").await, works, "{login}");
     }
@@ -59,24 +64,57 @@ async fn soak_restore_and_revert_bring_back_every_password_except_the_consoles()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_each_loss_of_authentication_is_reported_until_it_is_dismissed_or_fixed() {
+async fn soak_restore_keeps_the_current_users_and_authentication_unless_asked() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.assert_console_can_write("/kept").await;
-    let snapshot = cluster.take_verified_snapshot_id().await;
-
-    for is_dismissed in [true, false] {
-        cluster.run("set_authentication", cluster.auth_params(true)).await;
-        restore(&cluster, &snapshot, &["Authentication will be off", "removed: quorate, root."]).await;
-        assert!(cluster.can_write("", "/a").await);
-        wait_for_finding(&cluster.env.app, "authentication_lost", true).await;
-
-        if is_dismissed {
-            cluster.put("/finding-settings", json!({"dismissed": ["authentication_lost"]})).await.assert_success();
-        } else {
-            cluster.run("set_authentication", cluster.auth_params(true)).await;
-        }
-        wait_for_finding(&cluster.env.app, "authentication_lost", false).await;
+    let open = cluster.take_verified_snapshot_id().await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+    for user in ["app", "deleted"] {
+        set_password(&cluster, user, "first").await;
     }
+    let secured = text(&cluster.take_snapshot().await["id"]);
+    set_password(&cluster, "app", "second").await;
+    cluster.exec(0, "etcdctl --user app:second user delete deleted").await;
+
+    // Without quorum, the users come from the member's database.
+    for (snapshot, is_stopped) in [(&open, false), (&secured, false), (&open, true)] {
+        if is_stopped {
+            cluster.exec(0, "systemctl stop etcd").await;
+        }
+        let params = json!({"cluster": cluster.id, "snapshot": snapshot});
+        let warnings = cluster.plan("restore_in_place", params.clone()).await["warnings"].to_string().to_lowercase();
+        assert!(!warnings.contains("user") && !warnings.contains("authentication"), "{warnings}");
+        cluster.run_and_proceed("restore_in_place", params).await;
+        cluster.wait_healthy(1).await;
+        for (login, works) in [("app:second", true), ("app:first", false), ("deleted:first", false), ("", false)] {
+            assert_eq!(cluster.can_write(login, "/a").await, works, "{login}");
+        }
+        cluster.assert_console_can_write("/b").await;
+    }
+
+    cluster.exec(0, "systemctl stop etcd && rm -r /var/lib/etcd/member").await;
+    let params = json!({"cluster": cluster.id, "way": {"from": "snapshot", "snapshot": open}});
+    assert_contains_all(&cluster.plan("rescue_cluster", params.clone()).await["warnings"].to_string(), &["stays on"]);
+    cluster.run_and_proceed("rescue_cluster", params).await;
+    cluster.wait_healthy(1).await;
+    assert!(!cluster.can_write("", "/a").await, "authentication was on before the data was lost");
+    cluster.assert_console_can_write("/b").await;
+
+    restore(&cluster, &secured, json!({"disable_authentication": true}), &["Authentication will be off"]).await;
+    assert!(cluster.can_write("", "/a").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_revert_that_disables_authentication_needs_an_acceptance() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    cluster.assert_console_can_write("/kept").await;
+    restore(&cluster, &cluster.take_verified_snapshot_id().await, json!({}), &[]).await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+
+    let checks = cluster.plan("return_from_restore", cluster.params()).await["checks"].clone();
+    assert_eq!(checks.find_by("name", "disable_authentication")["verdict"], "fail");
+    cluster.run("return_from_restore", json!({"cluster": cluster.id, "disable_authentication": true})).await;
+    assert!(cluster.can_write("", "/a").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +139,7 @@ async fn soak_snapshot_of_an_uninstalled_cluster_needs_no_password() {
 
     let install = copy.env.install_params("plain");
     let plain = LabCluster::install(copy.env, 1, install).await;
-    restore(&plain, &snapshot, &["Authentication will be on", "resets the etcd user quorate"]).await;
+    restore(&plain, &snapshot, json!({}), &["Authentication will be on", "resets the etcd user quorate"]).await;
     plain.assert_console_can_write("/new").await;
     assert!(plain.can_write("app:first", "/a").await && !plain.can_write("", "/a").await);
     plain.env.app.wait_for(&format!("/snapshots?cluster={}", plain.id), |all| all[0]["actor"] == "console").await;

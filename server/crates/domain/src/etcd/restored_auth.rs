@@ -1,4 +1,4 @@
-//! etcd keeps users, roles and the authentication setting in its database, so a restore brings them back too.
+//! etcd keeps users, roles and the authentication setting in its database, so a restore would bring the old ones back.
 
 use super::auth::{EtcdAuth, EtcdRole, EtcdUser, ROOT};
 use crate::Timestamp;
@@ -36,6 +36,33 @@ pub struct AuthHistory {
     pub password_changes: BTreeMap<String, Timestamp>,
 }
 
+/// What the caller of a restore asked for, by name.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AuthChoice {
+    pub snapshot_users: bool,
+    pub disable_authentication: bool,
+}
+
+/// How the restored data differs from the snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuthDecision {
+    pub keeps_current_users: bool,
+    /// The setting, if it may differ from the snapshot's.
+    pub enabled: Option<bool>,
+}
+
+impl AuthChoice {
+    /// A restore never widens access unasked. `current` and `restored` are `None` if they cannot be read.
+    pub fn decide(self, was_enabled: bool, current: Option<&EtcdAuth>, restored: Option<&EtcdAuth>) -> AuthDecision {
+        let enabled = if self.disable_authentication { Some(false) } else { was_enabled.then_some(true) };
+        AuthDecision {
+            // A cluster that has lost its data has no users either.
+            keeps_current_users: !self.snapshot_users && current.is_some_and(|current| !current.users.is_empty()),
+            enabled: enabled.filter(|enabled| restored.is_none_or(|restored| restored.enabled != *enabled)),
+        }
+    }
+}
+
 /// Describes what clients notice after a restore. `current` is `None` if the cluster's users cannot be read.
 pub fn restore_warnings(
     was_enabled: bool,
@@ -45,10 +72,7 @@ pub fn restore_warnings(
 ) -> Vec<String> {
     let setting = match (was_enabled, restored.enabled) {
         (false, false) => return Vec::new(),
-        (true, false) => {
-            "Authentication will be off, as it is in the restored data. Every client that can connect can then read \
-             and change all keys."
-        }
+        (true, false) => "Authentication will be off. Every client that can connect can then read and change all keys.",
         (false, true) => {
             "Authentication will be on, as it is in the restored data. Clients without a login lose access."
         }
@@ -97,6 +121,32 @@ mod tests {
     fn auth(enabled: bool, users: &[(&str, &str)]) -> EtcdAuth {
         let users = users.iter().map(|&(name, role)| EtcdUser { name: name.into(), roles: vec![role.into()] });
         EtcdAuth { enabled, console_user: Some("quorate".into()), users: users.collect(), roles: Vec::new() }
+    }
+
+    #[test]
+    fn a_restore_keeps_the_current_users_and_never_disables_authentication_unasked() {
+        let decide = |choice: AuthChoice, was_enabled, current: Option<&EtcdAuth>, restored: Option<&EtcdAuth>| {
+            let AuthDecision { keeps_current_users, enabled } = choice.decide(was_enabled, current, restored);
+            (keeps_current_users, enabled.or(restored.map(|restored| restored.enabled)))
+        };
+        let (on, off, empty) = (auth(true, &[("a", ROOT)]), auth(false, &[("a", ROOT)]), auth(false, &[]));
+        let default = AuthChoice::default();
+        assert_eq!(decide(default, true, Some(&on), Some(&empty)), (true, Some(true)));
+        assert_eq!(decide(default, true, Some(&on), None), (true, Some(true)));
+        assert_eq!(decide(default, false, Some(&off), Some(&on)), (true, Some(true)));
+        assert_eq!(decide(default, false, Some(&off), Some(&off)), (true, Some(false)));
+        for lost in [Some(&empty), None] {
+            assert_eq!(decide(default, true, lost, Some(&off)), (false, Some(true)));
+            assert_eq!(decide(default, false, lost, Some(&on)), (false, Some(true)));
+        }
+
+        let old_users = AuthChoice { snapshot_users: true, ..default };
+        assert_eq!(decide(old_users, true, Some(&on), Some(&off)), (false, Some(true)));
+        let open = AuthChoice { disable_authentication: true, ..default };
+        assert_eq!(decide(open, true, Some(&on), Some(&on)), (true, Some(false)));
+
+        let unchanged = AuthDecision { keeps_current_users: false, enabled: None };
+        assert_eq!(default.decide(false, Some(&empty), Some(&empty)), unchanged);
     }
 
     #[test]

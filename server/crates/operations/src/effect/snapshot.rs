@@ -18,12 +18,52 @@ pub struct SnapshotRef {
     /// The credentials whose login the restored data must accept. The console changes its copy of the file if needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<SecretId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<Box<AuthChange>>,
+}
+
+impl SnapshotRef {
+    /// Whether hosts may receive another file than the stored one.
+    pub fn is_changed(&self) -> bool {
+        self.login.is_some() || self.auth.is_some()
+    }
+}
+
+/// A change to the console's copy of a snapshot, so that the restore does not widen access.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuthChange {
+    /// The source of the users and roles that replace the snapshot's.
+    pub users: Option<UserSource>,
+    pub enabled: Option<bool>,
+}
+
+impl AuthChange {
+    pub fn summary(&self) -> String {
+        let users = self.users.as_ref().map(|source| match source {
+            UserSource::SafetySnapshot { member } => format!("copy the current users and roles from {member}"),
+            UserSource::DataDir { host_name, directory, .. } => {
+                format!("copy the current users and roles from {directory} on {host_name}")
+            }
+        });
+        let setting = self.enabled.map(|on| format!("turn authentication {}", if on { "on" } else { "off" }));
+        Vec::from_iter(users.into_iter().chain(setting)).join(", and ")
+    }
+}
+
+/// etcd's API returns no password hashes, so they come from a database.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserSource {
+    /// The snapshot that this operation takes of a member.
+    SafetySnapshot { member: String },
+    /// A member's own database, which does not change without quorum.
+    DataDir { host: HostId, host_name: String, directory: String },
 }
 
 impl From<&Snapshot> for SnapshotRef {
     fn from(snapshot: &Snapshot) -> Self {
         let Snapshot { id, name, sha256, bytes, .. } = snapshot.clone();
-        Self { id, name, sha256, bytes, login: None }
+        Self { id, name, sha256, bytes, login: None, auth: None }
     }
 }
 

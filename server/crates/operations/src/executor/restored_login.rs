@@ -1,44 +1,74 @@
-//! Puts the console's login into its copy of a snapshot, so that the restored members accept it from their start.
+//! Puts the current users and the console's login into its copy of a snapshot, so that they apply from the members' start.
 
 use super::StepExecutor;
-use crate::effect::LaneLocation;
+use crate::effect::{LaneLocation, SnapshotRef, UserSource};
 use crate::error::{CallError, OperationError};
 use crate::steps::files;
 use crate::steps::restore::processing_timeout_seconds;
+use crate::survivor;
 use quorate_bolt::Sha256;
-use quorate_domain::{SecretId, SnapshotId};
-use quorate_etcd::stored_auth;
+use quorate_etcd::stored_auth::{self, AuthBuckets};
 use quorate_remote::Command;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 impl StepExecutor {
-    pub(super) async fn fetch_with_login(
-        &self,
-        id: &SnapshotId,
-        access: &SecretId,
-        to: &Path,
-    ) -> Result<(), CallError> {
+    pub(super) async fn fetch_with_users(&self, snapshot: &SnapshotRef, to: &Path) -> Result<(), OperationError> {
         if to.exists() {
             return Ok(());
         }
 
         // A crash can leave a half-changed file under this name.
         let (unfinished, to) = (to.with_extension("login"), to.to_owned());
-        if unfinished.exists() {
-            tokio::fs::remove_file(&unfinished).await?;
-        }
-        self.planner.snapshots.fetch_snapshot(id, &unfinished).await?;
+        remove(&unfinished).await?;
+        let current = match snapshot.auth.as_ref().and_then(|change| change.users.as_ref()) {
+            Some(source) => Some(self.read_users(source, &unfinished).await?),
+            None => None,
+        };
+        self.planner.snapshots.fetch_snapshot(&snapshot.id, &unfinished).await?;
 
-        let access = self.planner.secrets.credentials(access).await?;
-        blocking("Cannot add the console's login to its copy of the snapshot", move || {
-            if let Some((user, password)) = access.login() {
+        let access = match &snapshot.login {
+            Some(access) => Some(self.planner.secrets.credentials(access).await?),
+            None => None,
+        };
+        let change = snapshot.auth.clone();
+        let changed = blocking("Cannot change the users in the console's copy of the snapshot", move || {
+            if let Some(change) = change {
+                stored_auth::replace(&unfinished, current, change.enabled)?;
+            }
+            if let Some((user, password)) = access.as_ref().and_then(|access| access.login()) {
                 stored_auth::ensure_root_login(&unfinished, user, password)?;
             }
             fs::rename(unfinished, to)
+        });
+        Ok(changed.await?)
+    }
+
+    async fn read_users(&self, source: &UserSource, scratch: &Path) -> Result<AuthBuckets, OperationError> {
+        let read = match source {
+            UserSource::SafetySnapshot { member } => self.read_saved_users(member, scratch).await,
+            UserSource::DataDir { host, host_name, directory } => {
+                let host = self.planner.connect(host, host_name).await?;
+                survivor::stored_users(&host, directory).await
+            }
+        };
+        read.map_err(|error| {
+            OperationError::Verify(format!(
+                "Cannot read the cluster's current users: {error}. Retry, or roll back and restore with the \
+                 snapshot's users"
+            ))
         })
-        .await
+    }
+
+    async fn read_saved_users(&self, member: &str, scratch: &Path) -> Result<AuthBuckets, CallError> {
+        let cluster = self.task.cluster.as_ref().ok_or_else(|| "the operation has no cluster ID".to_owned())?;
+        let (saved, _) = self.planner.snapshots.save_snapshot(&self.task.operation, cluster, member).await?;
+        self.planner.snapshots.fetch_snapshot(&saved.id, scratch).await?;
+        let path = scratch.to_owned();
+        let users = blocking(&saved.name, move || AuthBuckets::read(&path)).await;
+        remove(scratch).await?;
+        users
     }
 
     pub(super) async fn verify_upload(
@@ -58,6 +88,13 @@ impl StepExecutor {
         let verify = Command::new(files::verify(path, &sha256).argv).root().deadline(deadline);
         connection.run_ok(verify).await.map(drop).map_err(|source| OperationError::Host { host, source })
     }
+}
+
+async fn remove(path: &Path) -> Result<(), CallError> {
+    if path.exists() {
+        tokio::fs::remove_file(path).await?;
+    }
+    Ok(())
 }
 
 async fn blocking<T: Send + 'static>(

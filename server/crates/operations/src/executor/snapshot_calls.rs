@@ -1,6 +1,6 @@
 //! Transfers snapshots between backup storage, the console and hosts.
 //!
-//! A host receives only data with the reviewed SHA-256, apart from the console's login. An operation fetches each
+//! A host receives only data with the reviewed SHA-256, apart from its users. An operation fetches each
 //! snapshot once, however many hosts need it.
 
 use super::StepExecutor;
@@ -56,7 +56,7 @@ impl StepExecutor {
             SnapshotWork::Upload { snapshot, path } => {
                 let local = self.fetch(snapshot).await?;
                 self.upload(location, &local, path).await?;
-                if snapshot.login.is_some() {
+                if snapshot.is_changed() {
                     Box::pin(self.verify_upload(location, local, path, snapshot.bytes.0)).await?;
                 }
                 self.print(location, format!("uploaded {} to {path}", snapshot.name));
@@ -185,9 +185,10 @@ impl StepExecutor {
     async fn fetch(&self, snapshot: &SnapshotRef) -> Result<PathBuf, OperationError> {
         let path = self.fetched_path(snapshot);
         let _guard = self.lock_scratch_files().await;
-        match &snapshot.login {
-            Some(access) => Box::pin(self.fetch_with_login(&snapshot.id, access, &path)).await?,
-            None => self.planner.snapshots.fetch_snapshot(&snapshot.id, &path).await?,
+        if snapshot.is_changed() {
+            Box::pin(self.fetch_with_users(snapshot, &path)).await?;
+        } else {
+            self.planner.snapshots.fetch_snapshot(&snapshot.id, &path).await?;
         }
         Ok(path)
     }

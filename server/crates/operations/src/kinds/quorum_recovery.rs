@@ -8,7 +8,7 @@
 //! The restore steps are shared with `restore_in_place`.
 
 use crate::context::Planner;
-use crate::effect::{ClusterTarget, HostCleanup, MemberTarget, SnapshotRef};
+use crate::effect::{AuthChange, ClusterTarget, HostCleanup, MemberTarget, SnapshotRef};
 use crate::error::PlanError;
 use crate::membership;
 use crate::plan::Plan;
@@ -28,6 +28,7 @@ use quorate_domain::backups::snapshots::{
     RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState,
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::etcd::restored_auth::AuthChoice;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use relocation::Relocation;
@@ -59,7 +60,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         None => best_source(&report)?,
     };
     params.source = Some(source.clone());
-    let mut inputs = SourceInputs { snapshot: None, release: None };
+    let mut inputs = SourceInputs { snapshot: None, release: None, auth: None };
     if let RecoverySource::Snapshot { snapshot } = &source {
         inputs.snapshot = Some(restoring::load_snapshot(planner, snapshot).await?);
     }
@@ -81,8 +82,15 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
 
     let mut auth = restoring::RestoredAuth::default();
     if let Some(snapshot) = &inputs.snapshot {
-        let compared = Box::pin(restoring::RestoredAuth::compare(planner, &record, None, Some(snapshot))).await?;
-        auth = compared.with_login(&mut record, &params.token);
+        let choice =
+            AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
+        let planned =
+            restoring::RestoredAuth::for_restore(planner, &record, None, &report.member_hosts, snapshot, choice);
+        auth = Box::pin(planned).await?.with_login(&mut record, &params.token);
+        inputs.auth.clone_from(&auth.change);
+    } else if params.disable_authentication {
+        let message = "A recovery from a surviving member keeps its users and its authentication setting";
+        return Err(PlanError::field("disable_authentication", message));
     }
 
     // A database that never had a key stores no revision.
@@ -95,6 +103,7 @@ struct SourceInputs {
     snapshot: Option<Snapshot>,
     /// The release for the temporary etcd; `None` uses the installed etcd.
     release: Option<Release>,
+    auth: Option<AuthChange>,
 }
 
 fn source_host(source: &RecoverySource) -> Option<&HostId> {
@@ -328,7 +337,7 @@ fn data_source<'a>(
     match (source, &inputs.snapshot) {
         (_, Some(snapshot)) => {
             let (snapshot, has_checksum): (SnapshotRef, bool) =
-                restoring::snapshot_ref(snapshot, record.access.as_ref());
+                restoring::snapshot_ref(snapshot, record.access.as_ref(), inputs.auth.as_ref());
             DataSource::Vault { snapshot, has_checksum }
         }
         (RecoverySource::Survivor { host }, None) => {

@@ -4,7 +4,7 @@
 //! opens the cluster to clients.
 
 use crate::context::Planner;
-use crate::effect::ClusterTarget;
+use crate::effect::{AuthChange, ClusterTarget};
 use crate::error::PlanError;
 use crate::membership;
 use crate::plan::Plan;
@@ -18,6 +18,7 @@ use crate::service::STOP_TIMEOUT_SECONDS;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::etcd::restored_auth::AuthChoice;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::all_members_stop_text;
@@ -39,16 +40,20 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
         .await?;
     let history = planner.clusters.restore_history(&record.id).await?;
 
-    let auth = Box::pin(RestoredAuth::compare(planner, &record, live.observation.as_ref().ok(), Some(&snapshot)));
+    let choice =
+        AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
+    let auth = Box::pin(RestoredAuth::for_restore(planner, &record, Some(&live), &member_hosts, &snapshot, choice));
     let auth = auth.await?.with_login(&mut record, &params.token);
-    build_plan(&record, &params, &snapshot, &live, &history, &member_hosts, &unregistered).map(|plan| auth.add_to(plan))
+    let plan =
+        build_plan(&record, &params, (&snapshot, auth.change.as_ref()), &live, &history, &member_hosts, &unregistered)?;
+    Ok(auth.add_to(plan))
 }
 
 /// `unregistered` names the members whose hosts are not registered.
 fn build_plan(
     record: &ClusterRecord,
     params: &RestoreInPlaceParams,
-    snapshot: &Snapshot,
+    (snapshot, auth): (&Snapshot, Option<&AuthChange>),
     live: &LiveStatus,
     history: &RestoreHistory,
     member_hosts: &[MemberHost],
@@ -85,7 +90,7 @@ fn build_plan(
             Err(reason) => checks.push(unusable_config_check(&member_host.member.name, reason)),
         }
     }
-    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, record.access.as_ref());
+    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, record.access.as_ref(), auth);
     let down = live.observation.as_ref().ok().map(|observation| {
         let down = observation.roster.members.iter().filter(|m| !m.healthy);
         down.map(|m| m.name.clone()).collect()

@@ -200,7 +200,7 @@ fn steps(
     ca_source: Option<&ClusterRecord>,
 ) -> Vec<Step> {
     let install = &params.install;
-    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, login);
+    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, login, None);
     let snapshot_work =
         |snapshot_work: fn(_) -> SnapshotWork| vec![Effect::Snapshot(snapshot_work(snapshot_ref.clone())).into()];
     let actions =

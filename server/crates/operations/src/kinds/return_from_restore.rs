@@ -18,6 +18,7 @@ use futures::future::join_all;
 use quorate_bolt::MajorMinor;
 use quorate_domain::backups::snapshots::RevertRestoreParams;
 use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::etcd::restored_auth::SnapshotAuth;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::{all_members_stop_text, pluralize};
@@ -32,12 +33,13 @@ const RESTORE_SETTINGS: [&str; 3] = ["initial-cluster", "initial-cluster-state",
 
 const USE_SNAPSHOT_ADVICE: &str = "Restore the snapshot that was taken before the restore instead";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 struct PreRestoreState {
     config: Option<MemberConfig>,
     revision: Option<u64>,
     /// The etcd version that wrote the data.
     version: Option<MajorMinor>,
+    users: Option<SnapshotAuth>,
 }
 
 pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> Result<Plan, PlanError> {
@@ -61,8 +63,10 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> 
     .await;
 
     let snapshot = planner.snapshots.safety_snapshot(&record.id, &params.restore_token).await?;
+    let (stored, accepted) = (saved.iter().find_map(|saved| saved.users.clone()), params.disable_authentication);
     let auth =
-        Box::pin(RestoredAuth::compare(planner, &record, live.observation.as_ref().ok(), snapshot.as_ref())).await?;
+        Box::pin(RestoredAuth::for_revert(planner, &record, &live, &member_hosts, snapshot.as_ref(), stored, accepted))
+            .await?;
     build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)
         .map(|plan| if record.access.is_some() { auth.add_to(plan) } else { plan })
 }
@@ -85,7 +89,8 @@ async fn read_pre_restore_state(planner: &Planner, member_host: &MemberHost, res
 
     let aside = format!("{}/aside-{restore_token}", member_host.member.data_dir);
     let version = Box::pin(survivor::stored_version(&host, &aside)).await.ok().flatten();
-    PreRestoreState { config, revision, version }
+    let users = Box::pin(survivor::stored_users(&host, &aside)).await.ok().and_then(|buckets| buckets.decode().ok());
+    PreRestoreState { config, revision, version, users }
 }
 
 struct MemberRevert<'a> {
@@ -365,7 +370,8 @@ pub(crate) mod tests {
             PreRestoreState {
                 config: Some(MemberConfig::from_yaml(&CONF.replace("info", "warn").replace("demo-1", "demo-0"))),
                 revision: Some(1000),
-                version: Some((3, 5))
+                version: Some((3, 5)),
+                users: None
             };
             3
         ];
@@ -373,7 +379,12 @@ pub(crate) mod tests {
         let responding_voters = vec!["lab1".into()];
         let live = LiveStatus { responding_voters, revision: Some(JsonU64(1500)), observation: context.observation };
         let (restored, token) = ("restored".into(), "20261125-ab12cd34".into());
-        let params = RevertRestoreParams { cluster: record.id.clone(), restore_token: restored, token };
+        let params = RevertRestoreParams {
+            cluster: record.id.clone(),
+            restore_token: restored,
+            disable_authentication: false,
+            token,
+        };
         build_plan(&record, &params, &live, &member_hosts, &saved, &[]).expect("a plan")
     }
 

@@ -1,27 +1,35 @@
-//! Keeps the console's etcd login across a restore, and describes what happens to the other users.
+//! Keeps etcd's users, its authentication setting and the console's login across a restore.
 
+mod current;
+
+use super::inspect::{LiveStatus, MemberHost};
 use crate::certificates::credentials_id;
 use crate::context::Planner;
-use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
+use crate::effect::{Action, AuthCall, AuthChange, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
 use crate::error::PlanError;
-use crate::observe::Observation;
 use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::steps::ReversibleActions;
+use current::CurrentAuth;
 use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::etcd::auth::{CONSOLE_USER, EtcdAuth, EtcdUser};
-use quorate_domain::etcd::restored_auth::{AuthState, SnapshotAuth, restore_warnings};
+use quorate_domain::etcd::auth::{CONSOLE_USER, EtcdUser};
+use quorate_domain::etcd::restored_auth::{AuthChoice, AuthState, SnapshotAuth, restore_warnings};
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{Access, stored_auth};
 
-const UNKNOWN_USERS_WARNING: &str = "The users in the restored data could not be read. Users, passwords and the \
-    authentication setting go back with the data.";
+const UNKNOWN_USERS_WARNING: &str = "The users in the restored data could not be read. Users and passwords go back \
+    with the data.";
+const STAYS_ENABLED_WARNING: &str = "Authentication stays on, although it is off in the snapshot. A client whose user \
+    is not in the snapshot has no access until you add that user.";
 
 /// The additions to a plan that replaces a cluster's data.
 #[derive(Default)]
 pub(crate) struct RestoredAuth {
     /// The console's credentials for the restored cluster.
     pub access: Option<SecretId>,
+    pub change: Option<AuthChange>,
+    check: Option<Check>,
     /// The restored data rejects the console, which has no login to put there.
     needs_new_login: bool,
     store_login: ReversibleActions,
@@ -31,47 +39,102 @@ pub(crate) struct RestoredAuth {
 }
 
 impl RestoredAuth {
-    /// Compares a cluster with the data that replaces it. `observation` is `None` without quorum.
-    pub async fn compare(
+    /// Plans the users of a snapshot that replaces a cluster's data. `live` is `None` in a quorum recovery.
+    pub async fn for_restore(
         planner: &Planner,
         record: &ClusterRecord,
-        observation: Option<&Observation>,
-        snapshot: Option<&Snapshot>,
+        live: Option<&LiveStatus>,
+        member_hosts: &[MemberHost],
+        snapshot: &Snapshot,
+        choice: AuthChoice,
     ) -> Result<Self, PlanError> {
-        let read_stored = async { planner.snapshots.snapshot_auth(snapshot?).await };
-        let (stored, current) = tokio::join!(read_stored, Box::pin(read_current(planner, record, observation)));
-        let history = planner.secrets.auth_history(&record.id).await?;
-        let access = load_access(planner, record.access.as_ref()).await;
+        let read_current = Box::pin(CurrentAuth::read(planner, record, live, member_hosts));
+        let (mut restored, current) = tokio::join!(planner.snapshots.snapshot_auth(snapshot), read_current);
+        let current = current?;
+        let in_snapshot = restored.as_ref().map(|stored| &stored.auth);
+        let decision = choice.decide(current.was_enabled, current.auth(), in_snapshot);
+        let enabled = decision.enabled.or(in_snapshot.map(|auth| auth.enabled));
 
+        let kept = current.users.clone().filter(|_| decision.keeps_current_users);
+        let users = kept.as_ref().map(|(source, _)| source.clone());
+        restored = kept.map(|(_, users)| users).or(restored);
+        if let Some(restored) = &mut restored {
+            // An unknown setting can be on.
+            restored.auth.enabled = enabled.unwrap_or(true);
+        }
+
+        let keeps_login = users.is_some() && current.accepts_console;
+        let mut planned =
+            Self::compare(planner, record, &current, restored.as_ref(), Some(snapshot), keeps_login).await;
+        if users.is_some() {
+            // Only the first warning is about the setting.
+            planned.warnings.truncate(usize::from(enabled.is_some_and(|enabled| enabled != current.was_enabled)));
+        } else if decision.enabled == Some(true) {
+            planned.warnings.insert(0, STAYS_ENABLED_WARNING.to_owned());
+        }
+        planned.state = match enabled {
+            Some(true) => Some(AuthState::Enabled),
+            _ => current.was_enabled.then_some(AuthState::Disabled),
+        };
+        planned.change = Some(AuthChange { users, enabled: decision.enabled })
+            .filter(|change| change.users.is_some() || change.enabled.is_some());
+        Ok(planned)
+    }
+
+    /// A revert moves the members' earlier files back, and cannot change them. `snapshot` has the same data, and
+    /// `stored` are its users.
+    pub async fn for_revert(
+        planner: &Planner,
+        record: &ClusterRecord,
+        live: &LiveStatus,
+        member_hosts: &[MemberHost],
+        snapshot: Option<&Snapshot>,
+        stored: Option<SnapshotAuth>,
+        accepts_disabling: bool,
+    ) -> Result<Self, PlanError> {
+        let current = Box::pin(CurrentAuth::read(planner, record, Some(live), member_hosts)).await?;
+        let enabled = stored.as_ref().map(|stored| stored.auth.enabled);
+
+        let mut planned = Self::compare(planner, record, &current, stored.as_ref(), snapshot, false).await;
+        planned.state = AuthState::after_restore(current.was_enabled, enabled);
+        if current.was_enabled && enabled == Some(false) {
+            planned.state = Some(AuthState::Disabled);
+            let advice = "Restore the snapshot from before the restore instead, which keeps authentication on, or \
+                accept this with disable_authentication";
+            let message = "authentication is off in the earlier data".to_owned();
+            planned.check =
+                (!accepts_disabling).then(|| Check::new("disable_authentication", "", Verdict::Fail, message, advice));
+        }
+        Ok(planned)
+    }
+
+    /// Describes how `restored` differs for the clients and for the console.
+    async fn compare(
+        planner: &Planner,
+        record: &ClusterRecord,
+        current: &CurrentAuth,
+        restored: Option<&SnapshotAuth>,
+        snapshot: Option<&Snapshot>,
+        keeps_login: bool,
+    ) -> Self {
+        let access = load_access(planner, record.access.as_ref()).await;
         let user = access.login().map(|(user, _)| user);
-        let remembered = history.state.map_or(user.is_some(), |state| state == AuthState::Enabled);
-        let was_enabled = current.as_ref().map_or(remembered, |current| current.enabled);
-        let restored = stored.as_ref().map(|stored| &stored.auth);
 
         let taken_at = snapshot.and_then(Snapshot::taken_at);
-        let changes = history.password_changes.iter().filter(|(_, at)| taken_at.is_some_and(|taken| **at > taken));
+        let changes = current.password_changes.iter().filter(|(_, at)| taken_at.is_some_and(|taken| **at > taken));
         let changed: Vec<&str> = changes.map(|(name, _)| name.as_str()).filter(|name| Some(*name) != user).collect();
         let warnings = match restored {
-            Some(restored) => restore_warnings(was_enabled, current.as_ref(), restored, &changed),
+            Some(restored) => restore_warnings(current.was_enabled, current.auth(), &restored.auth, &changed),
             None => vec![UNKNOWN_USERS_WARNING.to_owned()],
         };
 
-        let certificate_user =
-            current.filter(|current| current.enabled && user.is_none()).and_then(|auth| auth.console_user);
-        let keeps_certificate = certificate_user.and_then(|name| restored?.user(&name)).is_some_and(EtcdUser::is_root);
-        let (state, has_login) =
-            (AuthState::after_restore(was_enabled, restored.map(|auth| auth.enabled)), user.is_some());
-        let login_note = describe_login_change(stored, access).await.filter(|_| !keeps_certificate);
+        let certificate_user = current.auth().filter(|auth| auth.enabled && user.is_none());
+        let certificate_user = certificate_user.and_then(|auth| restored?.auth.user(auth.console_user.as_ref()?));
+        let (is_accepted, has_login) = (keeps_login || certificate_user.is_some_and(EtcdUser::is_root), user.is_some());
+        let login_note = if is_accepted { None } else { describe_login_change(restored.cloned(), access).await };
 
         let needs_new_login = !has_login && login_note.is_some();
-        Ok(Self {
-            access: record.access.clone(),
-            needs_new_login,
-            store_login: ReversibleActions::default(),
-            state,
-            warnings,
-            login_note,
-        })
+        Self { access: record.access.clone(), needs_new_login, warnings, login_note, ..Self::default() }
     }
 
     /// Plans a login if the console needs one, and refers `record` to it.
@@ -118,6 +181,8 @@ impl RestoredAuth {
     }
 
     pub fn add_to(self, mut plan: Plan) -> Plan {
+        plan.checks.extend(self.check);
+
         // Only the outage and the lost writes matter more.
         let position = plan.warnings.len().min(2);
         plan.warnings.splice(position..position, self.warnings.into_iter().chain(self.login_note));
@@ -145,12 +210,6 @@ fn new_login(access: SecretId) -> AuthCall {
 async fn load_access(planner: &Planner, id: Option<&SecretId>) -> Access {
     let Some(id) = id else { return Access::default() };
     planner.secrets.credentials(id).await.unwrap_or_default()
-}
-
-async fn read_current(planner: &Planner, record: &ClusterRecord, observed: Option<&Observation>) -> Option<EtcdAuth> {
-    // A cluster that the console uses without credentials has no authentication.
-    record.access.as_ref()?;
-    planner.leader_client(&ClusterTarget::from(record), observed?).await.ok()?.auth_state().await.ok()
 }
 
 /// `None` if the restored data accepts the console as it is.

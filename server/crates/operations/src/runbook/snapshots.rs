@@ -8,6 +8,9 @@ use crate::plan::{Login, Step};
 use crate::shell::quote;
 use quorate_domain::HostId;
 
+const AUTH_NOTE: &str = "\necho 'Unlike Quorate, this script restores the users, the passwords and the authentication \
+    setting of the snapshot. Correct them before you open the cluster to clients.' >&2";
+
 pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
         SnapshotWork::Save { cluster, member, .. } => {
@@ -20,9 +23,10 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
         }
         SnapshotWork::Fetch(snapshot) => format!(
             "[ -n \"${{SNAPSHOT:-}}\" ] || {{ echo {} >&2; exit 1; }}\n\
-             echo {}\"  $SNAPSHOT\" | sha256sum --check --strict -",
+             echo {}\"  $SNAPSHOT\" | sha256sum --check --strict -{}",
             quote(&format!("SNAPSHOT must name the downloaded file {}", snapshot.name)),
             quote(&snapshot.sha256),
+            if snapshot.auth.is_some() { AUTH_NOTE } else { "" },
         ),
         SnapshotWork::Upload { path, .. } => {
             format!(

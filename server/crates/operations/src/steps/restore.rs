@@ -77,15 +77,15 @@ impl RestoreSpec<'_> {
         let upload = Action::from(Effect::Snapshot(upload)).unless(Condition::exists(&database));
         let verify = files::verify(&database, &snapshot.sha256).with_timeout(seconds);
 
-        let transfer = match (&snapshot.login, has_checksum) {
-            // A login can change the checksum, so the upload verifies that file itself.
-            (Some(_), _) => vec![upload],
+        let transfer = match (snapshot.is_changed(), has_checksum) {
+            // The checksum can differ from the stored one, so the upload verifies that file itself.
+            (true, _) => vec![upload],
             // etcdutl verifies etcd's checksum. If it has failed before, a damaged file must be uploaded again.
-            (None, true) => {
+            (false, true) => {
                 let is_first_attempt = Condition::absent(&format!("{}.part", self.prepared_dir()));
                 vec![Action::from(verify.allow_status(1)).unless(is_first_attempt), upload]
             }
-            (None, false) => vec![upload, verify.into()],
+            (false, false) => vec![upload, verify.into()],
         };
         self.prepare_with_transfer(transfer, seconds, has_checksum)
     }

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{LogPosition, SurvivingData, WalState};
 use quorate_domain::json_u64::JsonU64;
+use quorate_etcd::stored_auth::AuthBuckets;
 use quorate_remote::{Command, Host, Output, RemoteError};
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -226,6 +227,11 @@ pub async fn stored_revision(host: &Host, data_dir: &str) -> Option<u64> {
 pub async fn stored_version(host: &Host, data_dir: &str) -> Result<Option<bolt::MajorMinor>, CallError> {
     let (path, interrupted) = (format!("{data_dir}/member/snap/db"), OnceLock::new());
     Ok(bolt::cluster_version(&RemoteFile { host, path: &path, interrupted: &interrupted }).await?)
+}
+
+pub async fn stored_users(host: &Host, data_dir: &str) -> Result<AuthBuckets, CallError> {
+    let (path, interrupted) = (format!("{data_dir}/member/snap/db"), OnceLock::new());
+    Ok(AuthBuckets::read_at(&RemoteFile { host, path: &path, interrupted: &interrupted }).await?)
 }
 
 fn unreadable_wal(problem: String) -> wal::WalSummary {

@@ -62,6 +62,12 @@ pub struct RestoreInPlaceParams {
     /// Revision bump.
     #[serde(default = "calculated_bump")]
     pub bump: RevisionBump,
+    /// Use the snapshot's etcd users, passwords and roles. By default, the cluster keeps its current ones.
+    #[serde(default)]
+    pub snapshot_users: bool,
+    /// Turn etcd authentication off. By default, it is on if it is on in the cluster or in the snapshot.
+    #[serde(default)]
+    pub disable_authentication: bool,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -79,6 +85,9 @@ pub struct RevertRestoreParams {
     #[serde(default)]
     #[serde(rename = "restored")]
     pub restore_token: String,
+    /// Accept that the earlier data turns etcd authentication off.
+    #[serde(default)]
+    pub disable_authentication: bool,
     /// Unique name for the data that this operation moves aside; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -157,6 +166,12 @@ pub struct RescueParams {
     /// Revision bump.
     #[serde(default = "calculated_bump")]
     pub bump: RevisionBump,
+    /// Use the snapshot's etcd users, passwords and roles. By default, the cluster keeps its current ones.
+    #[serde(default)]
+    pub snapshot_users: bool,
+    /// Turn etcd authentication off. By default, it is on if it is on in the cluster or in the snapshot.
+    #[serde(default)]
+    pub disable_authentication: bool,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,

@@ -63,13 +63,22 @@ pub(super) fn recover(view: &ClusterView) -> Params {
         excluded: Vec::new(),
         urls: Vec::new(),
         bump: RevisionBump::Calculated,
+        snapshot_users: false,
+        disable_authentication: false,
         token: String::new(),
     })
 }
 
 pub(super) fn restore(view: &ClusterView, snapshot: SnapshotId) -> Params {
     let (cluster, bump) = (view.id.clone(), RevisionBump::Calculated);
-    Params::RestoreInPlace(RestoreInPlaceParams { cluster, snapshot, bump, token: String::new() })
+    Params::RestoreInPlace(RestoreInPlaceParams {
+        cluster,
+        snapshot,
+        bump,
+        snapshot_users: false,
+        disable_authentication: false,
+        token: String::new(),
+    })
 }
 
 pub(super) fn undo(view: &ClusterView, loss: &DataLoss, timeline: Option<TimelineId>) -> Params {

@@ -95,10 +95,19 @@ fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: RecoveryRe
         excluded: request.left_out,
         urls: Vec::new(),
         bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
+        snapshot_users: false,
+        disable_authentication: false,
         token: "20261125-ab12cd34".into(),
     };
-    build_plan(record, &params, &source, report, &SourceInputs { snapshot, release }, &Relocation::default())
-        .expect("a plan")
+    build_plan(
+        record,
+        &params,
+        &source,
+        report,
+        &SourceInputs { snapshot, release, auth: None },
+        &Relocation::default(),
+    )
+    .expect("a plan")
 }
 
 fn host_ids(from: u8, to: u8) -> Vec<HostId> {

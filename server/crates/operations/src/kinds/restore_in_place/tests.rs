@@ -50,9 +50,12 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
         cluster: record.id.clone(),
         snapshot: snapshot.id.clone(),
         bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
+        snapshot_users: false,
+        disable_authentication: false,
         token: "20261125-ab12cd34".into(),
     };
-    build_plan(&record, &params, &snapshot, &live, &RestoreHistory::default(), &member_hosts, &[]).expect("a plan")
+    build_plan(&record, &params, (&snapshot, None), &live, &RestoreHistory::default(), &member_hosts, &[])
+        .expect("a plan")
 }
 
 pub(crate) fn sample_plan() -> Plan {

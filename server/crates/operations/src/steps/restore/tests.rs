@@ -11,6 +11,7 @@ fn spec(wal_dir: Option<&'static str>, bump: Option<u64>) -> RestoreSpec<'static
 fn snapshot() -> SnapshotRef {
     SnapshotRef {
         login: None,
+        auth: None,
         id: SnapshotId::from_random([1; 10]),
         name: "x.db".into(),
         sha256: "ab".into(),

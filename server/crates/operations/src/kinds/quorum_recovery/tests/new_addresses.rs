@@ -20,7 +20,7 @@ fn plan_with_urls(urls: &serde_json::Value) -> Result<Plan, PlanError> {
     let params = json!({"cluster": record.id, "urls": urls, "bump": {"by": "not"}, "token": "20261125-ab12cd34"});
     let mut params: RescueParams = serde_json::from_value(params)?;
     let relocation = relocation::relocate(&record, &mut params, &mut report)?;
-    let inputs = SourceInputs { snapshot: None, release: None };
+    let inputs = SourceInputs { snapshot: None, release: None, auth: None };
     build_plan(&record, &params, &best_source(&report)?, &report, &inputs, &relocation)
 }
 
