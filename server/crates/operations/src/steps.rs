@@ -4,6 +4,7 @@
 pub mod accounts;
 pub mod binaries;
 pub mod files;
+pub(crate) mod first_wal;
 pub mod packages;
 pub mod rescue;
 pub mod restore;

@@ -127,6 +127,25 @@ async fn soak_wait_for_patroni_can_be_skipped_before_and_during_a_removal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_member_with_a_moved_wal_is_rebuilt_and_the_files_of_others_stay() {
+    let mut cluster = LabCluster::with_hosts(3, 3).await;
+    cluster.exec(0, "etcdctl put kept yes").await;
+    cluster.exec(1, MOUNT_DISK).await;
+    let members = [cluster.member_id(cluster.host(1)).await];
+    cluster.run("move_data", json!({"cluster": cluster.id, "members": members, "wal_dir": "/mnt/fast/wal"})).await;
+    cluster.exec(1, "install -o etcd /dev/null /mnt/fast/wal/notes").await;
+
+    let params = json!({"cluster": cluster.id, "members": members});
+    let operation = cluster.env.app.start_operation("repair_corruption", params).await;
+    super::crash::sigkill_in_every_step(&mut cluster.env, &operation).await;
+    cluster.wait_healthy(3).await;
+
+    cluster.exec(1, "ls /mnt/fast/wal/*.wal /mnt/fast/wal/notes && ! ls -A /mnt/fast/wal | grep quorate").await;
+    cluster.exec(1, "grep -x 'wal-dir: .\\?/mnt/fast/wal.\\?' /etc/etcd/etcd.conf && systemctl restart etcd").await;
+    assert_eq!(cluster.exec(1, "etcdctl get --print-value-only kept").await, "yes\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_new_member() {
     let cluster = LabCluster::with_hosts(3, 2).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);

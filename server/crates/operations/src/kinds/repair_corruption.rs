@@ -13,6 +13,7 @@ use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::restoring::settings::{data_dir, wal_dir};
 use crate::space::{self, FreeDiskSpace};
 use crate::steps::ReversibleActions;
+use crate::steps::first_wal::FirstWal;
 use crate::steps::retire::Retirement;
 use crate::steps::retire::create_data_dir;
 use quorate_domain::MemberId;
@@ -245,7 +246,10 @@ fn add_rebuild_steps(
         let lane = Lane::new(location.clone(), ReversibleActions { actions, undo: Vec::new() });
         Step::new(key(verb), title, vec![Lane { diagnose: vec![config.service().log_tail_command()], ..lane }])
     };
-    if let Some(lane) = membership::settings_lane(member, &join_settings(context, &old, config), "configure", token)? {
+    let changes = join_settings(context, &old, config);
+    let first_wal = FirstWal::new(&config.with(&changes)?, token)?;
+    let use_first_wal = first_wal.as_ref().map(|wal| wal.before_start(token).actions).unwrap_or_default();
+    if let Some(lane) = membership::settings_lane(member, &changes, "configure", token)? {
         plan.steps.push(Step::new(key("configure"), format!("Configure {name} to join the cluster"), vec![lane]));
     }
     plan.point_of_no_return.get_or_insert(u32::try_from(plan.steps.len()).unwrap_or(0));
@@ -258,12 +262,14 @@ fn add_rebuild_steps(
         host_step(
             "start",
             format!("Start {name}"),
-            [create_data_dir(config, &data_dir), config.service().enable_and_start(true).actions].concat(),
+            [create_data_dir(config, &data_dir), use_first_wal, config.service().enable_and_start(true).actions]
+                .concat(),
         )
         .with_role(StepRole::Start),
         membership::catch_up_step(target, &new),
-        member_step("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);
+    plan.steps.extend(first_wal.iter().flat_map(|wal| wal.steps(location.clone(), target, &new)));
+    plan.steps.push(member_step("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)));
     // Defragment afterwards: a new member that replays the Raft log repeats the writes but no defragmentation, and can
     // raise NOSPACE.
     let member_target =

@@ -10,6 +10,7 @@ use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Lane, Step, StepRole};
 use crate::restoring::settings;
 use crate::steps::ReversibleActions;
+use crate::steps::first_wal::FirstWal;
 use crate::steps::retire::{Retirement, create_data_dir, set_aside_on_rollback};
 use quorate_domain::clusters::{ClusterMemberRecord, client_url};
 use quorate_domain::hosts::HostSummary;
@@ -22,17 +23,21 @@ pub(super) struct ReturningMember {
     pub record: ClusterMemberRecord,
     before: MemberConfig,
     after: MemberConfig,
+    first_wal: Option<FirstWal>,
 }
 
 impl ReturningMember {
     /// For a systemd unit, creates a missing data directory before `start` and waits for the WAL afterwards.
-    fn with_data_dir_and_wal_wait(&self, start: ReversibleActions) -> ReversibleActions {
+    fn with_data_dir_and_wal_wait(&self, start: ReversibleActions, token: &str) -> ReversibleActions {
         if self.record.layout.is_containerized() {
             return start;
         }
         let (config, data_dir) = (&self.after, self.record.data_dir.as_str());
         // Without this wait, a failed start would be reported only when the catch-up step times out.
-        let wal_dir = settings::wal_dir(config).unwrap_or_else(|| format!("{data_dir}/member/wal"));
+        let (wal_dir, start) = match &self.first_wal {
+            Some(wal) => (wal.first_directory.clone(), wal.before_start(token).then(start)),
+            None => (format!("{data_dir}/member/wal"), start),
+        };
         let wait =
             Effect::Wait { condition: Condition::exists(&wal_dir), deadline_seconds: FIRST_START_TIMEOUT_SECONDS };
         ReversibleActions {
@@ -64,7 +69,7 @@ impl JoinPlan {
         changes.push(("force-new-cluster", None));
         let after = before.with(&changes)?;
         let record = ClusterMemberRecord { name, peer_url, client_url: old.usable_client_url(), ..record.clone() };
-        Ok(ReturningMember { record, before, after })
+        Ok(ReturningMember { record, before, first_wal: FirstWal::new(&after, &self.params.token)?, after })
     }
 
     /// Reads the pod or container on `host`, as the next member to join.
@@ -109,7 +114,7 @@ impl JoinPlan {
         changes.push(("initial-cluster-token", Some(context.record.token.clone())));
         changes.push(("force-new-cluster", None));
         let after = before.with(&changes)?;
-        Ok(ReturningMember { record, before, after })
+        Ok(ReturningMember { record, before, after, first_wal: None })
     }
 
     pub(super) fn rejoin_steps(&self, context: &PlanningContext, leave_as_learner: bool) -> Vec<Step> {
@@ -148,9 +153,12 @@ impl JoinPlan {
                 .then(service.release_fence())
                 .then(ReversibleActions { actions: service.release_hold(), undo: Vec::new() })
                 .then(service.enable_and_start(false));
-            let start = member.with_data_dir_and_wal_wait(start);
+            let start = member.with_data_dir_and_wal_wait(start, token);
             steps.push(host_step("start", format!("Start etcd on {}", host.name), start).with_role(StepRole::Start));
             steps.push(membership::catch_up_step(&after, &member_ref));
+            steps.extend(
+                member.first_wal.iter().flat_map(|wal| wal.steps(LaneLocation::for_host(host), &after, &member_ref)),
+            );
             if !leave_as_learner {
                 let (title, call) =
                     (format!("Promote {name} to a voting member"), MemberCall::Promote(member_ref.clone()));
