@@ -8,6 +8,7 @@ pub(crate) use objects::Object;
 
 use quorate_core::{Actor, Console};
 use quorate_domain::Problem;
+use quorate_domain::edits::EditVersion;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,16 +22,17 @@ pub(crate) type EditLock = OwnedMutexGuard<()>;
 pub(crate) struct Edits(Arc<Mutex<HashMap<Object, Arc<AsyncMutex<()>>>>>);
 
 impl Edits {
-    /// Authorizes an edit, locks its object, and returns the editable fields.
+    /// Authorizes an edit, locks its object, and returns the editable fields and their version.
     pub(crate) async fn begin(
         &self,
         console: &Console,
         actor: &Actor,
         object: &Object,
-    ) -> Result<(EditLock, Value), Problem> {
+    ) -> Result<(EditLock, Value, EditVersion), Problem> {
         object.authorize_edit(console, actor).await?;
         let lock = self.lock(object).await;
-        Ok((lock, object.read(console, actor).await?))
+        let (fields, version) = object.read(console, actor).await?;
+        Ok((lock, fields, version))
     }
 
     pub(crate) async fn lock(&self, object: &Object) -> EditLock {

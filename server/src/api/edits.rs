@@ -39,8 +39,8 @@ pub(super) async fn guard(
 
     if request.method().is_safe() {
         // Read before the handler: after a concurrent change, an older ETag only causes a conflict.
-        let fields = object.read(&state.console, &actor).await?;
-        let etag = format!("\"{}\"", EditVersion::of(&fields));
+        let (fields, version) = object.read(&state.console, &actor).await?;
+        let etag = format!("\"{version}\"");
         request.extensions_mut().insert(Fields(fields));
         let response = next.run(request).await;
         return Ok((response.status().is_success().then_some([(header::ETAG, etag)]), response).into_response());
@@ -54,17 +54,11 @@ pub(super) async fn guard(
         patch = Some(value);
     }
 
-    let (_lock, mut fields) = state.edits.begin(&state.console, &actor, &object).await?;
-    if let Some(state) = failed_precondition(&parts.headers, &fields) {
+    let (_lock, fields, version) = state.edits.begin(&state.console, &actor, &object).await?;
+    if let Some(state) = failed_precondition(&parts.headers, version) {
         return Ok(precondition_failed_response(&format!("This {} {state}", object.noun())));
     }
-    let body = patch.map(|patch| {
-        if !object.is_merged() {
-            return patch.to_string();
-        }
-        json_patch::merge(&mut fields, &patch);
-        fields.to_string()
-    });
+    let body = patch.map(|patch| object.complete(patch, fields).to_string());
     parts.headers.remove(header::CONTENT_LENGTH);
     Ok(next.run(Request::from_parts(parts, body.unwrap_or_default().into())).await)
 }
@@ -78,18 +72,17 @@ pub(super) async fn get_fields(fields: Option<Extension<Fields>>) -> Result<Json
 }
 
 /// Describes the state of the object if it fails `If-Match` or `If-None-Match`.
-fn failed_precondition(headers: &HeaderMap, fields: &Value) -> Option<&'static str> {
-    let version = EditVersion::of(fields).to_string();
+fn failed_precondition(headers: &HeaderMap, version: EditVersion) -> Option<&'static str> {
+    let (exists, version) = (version != EditVersion::absent(), version.to_string());
     // A proxy that compresses a response marks its ETag as weak.
-    let is_current =
-        |tag: &str| (tag == "*" && !fields.is_null()) || tag.trim_start_matches("W/").trim_matches('"') == version;
+    let is_current = |tag: &str| (tag == "*" && exists) || tag.trim_start_matches("W/").trim_matches('"') == version;
     let matches = |name: HeaderName| {
         let mut tags = headers.get_all(name).iter().flat_map(|value| value.to_str().unwrap_or_default().split(','));
         tags.any(|tag| is_current(tag.trim()))
     };
 
     if headers.contains_key(header::IF_MATCH) && !matches(header::IF_MATCH) {
-        return Some(if fields.is_null() { "does not exist" } else { "was changed after it was read" });
+        return Some(if exists { "was changed after it was read" } else { "does not exist" });
     }
     matches(header::IF_NONE_MATCH).then_some("exists")
 }

@@ -3,7 +3,7 @@
 use quorate_core::error::CoreError;
 use quorate_core::permit::act;
 use quorate_core::{Actor, Console};
-use quorate_domain::edits::Editable;
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_domain::ids::ChannelId;
 use quorate_domain::{ClusterId, HostId, ScheduleId, Scope, UserId, VaultId};
 use serde_json::{Value, json};
@@ -80,17 +80,25 @@ objects! {
 }
 
 impl Object {
-    /// Whether the API fills in the fields that a request omits. The other requests are uploads, or their services
-    /// write each field separately and would treat a filled-in field as a change.
-    pub(crate) fn is_merged(&self) -> bool {
-        !matches!(
-            self,
-            Self::Ca(..) | Self::MemberCertificate(..) | Self::Connection(..) | Self::EtcdUser(..) | Self::User(..)
-        )
+    /// Fills in the `fields` that an API request omits.
+    pub(crate) fn complete(&self, request: Value, mut fields: Value) -> Value {
+        match self {
+            // These are uploads, or their services write each field separately and would see a filled-in one as a change.
+            Self::Ca(..) | Self::MemberCertificate(..) | Self::Connection(..) | Self::EtcdUser(..) | Self::User(..) => {
+                return request;
+            }
+            // A directory and a bucket have different fields.
+            Self::Vault(_) if request.pointer("/place/kind").is_some_and(|kind| *kind != fields["place"]["kind"]) => {
+                fields["place"] = Value::Null;
+            }
+            _ => {}
+        }
+        json_patch::merge(&mut fields, &request);
+        fields
     }
 
-    /// Returns the editable fields, or null for an object that an edit would create.
-    pub(crate) async fn read(&self, console: &Console, actor: &Actor) -> Result<Value, CoreError> {
+    /// Returns the editable fields, or null for an object that an edit would create, and their version.
+    pub(crate) async fn read(&self, console: &Console, actor: &Actor) -> Result<(Value, EditVersion), CoreError> {
         // The service method determines the action.
         macro_rules! permit {
             () => {
@@ -99,12 +107,13 @@ impl Object {
         }
         let Console { auth, backups, clusters, hosts, keys, monitoring, notifications, operations, pki, .. } = console;
 
-        Ok(match self {
+        let fields = match self {
             Self::BackupSettings(_) => json!(backups.backup_settings(permit!()).await?),
             Self::Ca(_) => pki.cluster_pki(permit!()).await?.fields(),
             Self::Channel(id) => {
                 let channel = notifications.channels(permit!()).await?.into_iter().find(|channel| channel.id == *id);
-                channel.ok_or_else(|| CoreError::not_found("notification channel", id))?.fields()
+                let channel = channel.ok_or_else(|| CoreError::not_found("notification channel", id))?;
+                return Ok((channel.fields(), channel.version()));
             }
             Self::ClusterLabels(_) => json!(clusters.stored_notes(permit!()).await?.labels),
             Self::ClusterRoles(user) => json!(auth.cluster_roles(permit!(), user).await?),
@@ -145,6 +154,8 @@ impl Object {
                 user.ok_or_else(|| CoreError::not_found("user", id))?.fields()
             }
             Self::Vault(id) => backups.vault(permit!(), id).await?.fields(),
-        })
+        };
+        let version = EditVersion::of(&fields);
+        Ok((fields, version))
     }
 }

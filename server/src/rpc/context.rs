@@ -67,8 +67,8 @@ impl RequestContext {
 
     /// Locks `object`, and fails if it has changed since the form loaded `version`.
     pub(super) async fn begin_edit(&self, object: Object, version: &EditVersion) -> Result<EditLock, Problem> {
-        let (lock, fields) = self.edits.begin(&self.console, self.actor()?, &object).await?;
-        version.check(EditVersion::of(&fields), object.noun())?;
+        let (lock, _, current) = self.edits.begin(&self.console, self.actor()?, &object).await?;
+        version.check(current, object.noun())?;
         Ok(lock)
     }
 

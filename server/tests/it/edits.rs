@@ -204,6 +204,17 @@ async fn null_clears_an_edited_field_and_nested_fields_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn edit_to_another_kind_of_storage_keeps_no_field_of_the_old_place() {
+    let (_app, api) = App::with_admin_api().await;
+    let path = format!("/vaults/{}", api.get("/vaults").await[0]["id"].expect_str());
+
+    // The bucket's name is checked only if the request could be read, and before anything is sent.
+    let bucket = json!({"place": {"kind": "s3", "endpoint": "http://127.0.0.1", "bucket": "", "access_key_id": "id"}});
+    let problem = api.try_put(&path, bucket).await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
+    assert!(problem["fields"].to_string().contains("bucket"), "{problem}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn concurrent_edits_lose_nothing() {
     let objects = Objects::create().await;
     let (api, path) = (&objects.fixture.admin, objects.path("/clusters/{id}/schedules/{schedule}"));
@@ -254,6 +265,9 @@ async fn edit_sends_no_stored_secret_to_a_new_destination() {
     let channel = objects.path("/notification-channels/{id}");
     api.try_put(&channel, json!({"password": "secret"})).await.assert_success();
     api.try_put(&channel, json!({"url": format!("http://{address}/")})).await.assert_invalid("password");
+    let loaded = etag(api, &channel).await;
+    api.try_put(&channel, json!({"url": format!("http://{address}/"), "password": "new"})).await.assert_success();
+    assert_ne!(etag(api, &channel).await, loaded, "a stale form could send a password to the new server");
 
     let (host, target) = (objects.path("/hosts/{id}"), format!("ops@{address}"));
     api.try_put(&host, json!({"elevation": "sudo_password", "sudo_password": "secret"})).await.assert_success();

@@ -71,6 +71,10 @@ impl<T: Editable> Editable for Option<&T> {
     fn fields(&self) -> Value {
         self.map_or(Value::Null, T::fields)
     }
+
+    fn version(&self) -> EditVersion {
+        self.map_or_else(EditVersion::absent, T::version)
+    }
 }
 
 impl Editable for HostSummary {
@@ -157,6 +161,11 @@ impl Editable for Channel {
             "user": settings.user, "ca_certificate": settings.ca_certificate,
             "from": settings.from, "to": settings.to, "plaintext": settings.plaintext,
         })
+    }
+
+    /// Also covers the URL's server, so that a stale form cannot send a password to a server that it never showed.
+    fn version(&self) -> EditVersion {
+        EditVersion::of(&(&self.name, self.kind, &self.settings))
     }
 }
 
