@@ -4,6 +4,7 @@ use super::wire::calls;
 use crate::session::SecretInput;
 use quorate_domain::VaultId;
 use quorate_domain::backups::snapshots;
+use quorate_domain::edits::EditVersion;
 
 calls! {
     /// Rebuilds the snapshot catalog from the manifests.
@@ -27,10 +28,11 @@ calls! {
         secret_access_key: Option<SecretInput>,
         session_token: Option<SecretInput>,
         identity: Option<SecretInput>,
+        version: EditVersion,
     ) -> snapshots::Vault;
 
     /// Chooses the console's default storage.
-    admin fn set_default_vault(choice: snapshots::DefaultVault) -> ();
+    admin fn set_default_vault(choice: snapshots::DefaultVault, version: EditVersion) -> ();
 
     /// Returns a generated identity, until it is marked as saved.
     admin fn unsaved_vault_identity(id: VaultId) -> String;

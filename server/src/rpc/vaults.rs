@@ -1,11 +1,13 @@
 //! Backup storage locations for snapshots. Secrets that a user enters are write-only.
 
 use super::RequestContext;
+use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::vaults::Calls;
 use quorate_app::session::SecretInput;
 use quorate_core::act;
 use quorate_domain::backups::snapshots;
+use quorate_domain::edits::EditVersion;
 use quorate_domain::{Problem, VaultId};
 
 #[async_trait]
@@ -41,16 +43,19 @@ impl Calls for RequestContext {
         secret_access_key: Option<SecretInput>,
         session_token: Option<SecretInput>,
         identity: Option<SecretInput>,
+        version: EditVersion,
     ) -> Result<snapshots::Vault, Problem> {
         let permit = self.authorize::<act::ManageSnapshots>().await?;
+        let _lock = self.begin_edit(Object::Vault(id.clone()), &version).await?;
         let [secret_access_key, session_token, identity] =
             [secret_access_key, session_token, identity].map(|input| input.map(SecretInput::into_secret));
         let secrets = quorate_core::backups::storage::NewVaultSecrets { secret_access_key, session_token, identity };
         Ok(self.console.backups.edit_vault(&permit, &id, vault, secrets).await?)
     }
 
-    async fn set_default_vault(&self, choice: snapshots::DefaultVault) -> Result<(), Problem> {
+    async fn set_default_vault(&self, choice: snapshots::DefaultVault, version: EditVersion) -> Result<(), Problem> {
         let permit = self.authorize::<act::ManageSnapshots>().await?;
+        let _lock = self.begin_edit(Object::DefaultVault(), &version).await?;
         Ok(self.console.backups.set_default_vault(&permit, &choice).await?)
     }
 

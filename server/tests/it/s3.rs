@@ -105,7 +105,8 @@ async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
 async fn switching_to_the_aws_credential_chain_needs_an_allowed_bucket_and_deletes_the_access_key() {
     let server = Server::start().await;
     let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
-    let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
+    let location =
+        json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain", "access_key_id": ""});
     let (body, entry) =
         (json!({"name": "remote", "place": location, "encryption": "none"}), format!("{endpoint}/{BUCKET}"));
     let (_app, api) = app_with_allowed_buckets(&[]).await;
@@ -116,7 +117,7 @@ async fn switching_to_the_aws_credential_chain_needs_an_allowed_bucket_and_delet
     let path = api.create_storage(&with_key).await;
     assert_eq!(api.call_ok(Method::PUT, &path, body).await["place"]["credentials"], "aws_chain");
     assert!(app.audit_log().await.iter().any(|row| row.contains("with the AWS credential chain")));
-    let without_secret = json!({"name": "remote", "place": with_key["place"]});
+    let without_secret = json!({"place": {"credentials": "access_key", "access_key_id": ACCESS_KEY_ID}});
     let (_, problem) = api.try_put(&path, without_secret).await;
     assert_eq!(problem["fields"][0]["field"], "secret_access_key", "the stored key was deleted: {problem}");
 }

@@ -44,11 +44,10 @@ async fn snapshots_stay_encrypted_and_readable_when_the_keys_of_their_bucket_cha
     request["encryption"] = json!("generate");
     let created = api.post("/vaults", request).await;
     let path = format!("/vaults/{}", created["id"].expect_str());
-    let edit = async |mut changes: Value| {
-        (changes["name"], changes["place"]) = (created["name"].clone(), created["place"].clone());
-        api.try_put(&path, changes).await
-    };
+    let edit = async |changes| api.try_put(&path, changes).await;
     api.try_put("/console/default-vault", json!({"vault": created["id"]})).await.assert_success();
+    let rotation = json!({"place": {"access_key_id": ACCESS_KEY_ID}, "secret_access_key": SECRET_ACCESS_KEY});
+    assert_eq!(edit(rotation).await.assert_status(StatusCode::OK)["recipient"], created["recipient"]);
     let mut snapshots = vec![fixture.take_snapshot().await];
 
     edit(json!({"recipient": null})).await.assert_invalid("encryption");
@@ -74,4 +73,17 @@ async fn snapshots_stay_encrypted_and_readable_when_the_keys_of_their_bucket_cha
     let permit = fixture.app.console.auth.permit(&Actor::cli(), Scope::Global).await;
     let sheet = backups.recovery_sheet(&permit.expect("a permit")).await.expect("the sheet");
     assert!(sheet.contains(RECIPIENT) && sheet.contains(created["recipient"].expect_str()), "{sheet}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_storage_keeps_its_key_when_its_type_changes() {
+    let ((app, api), server) = (App::with_admin_api().await, Server::start().await);
+    let directory = json!({"kind": "local", "directory": app.data_dir().join("nfs")});
+    let created = api.post("/vaults", json!({"name": "nfs", "place": directory, "recipient": RECIPIENT})).await;
+    let path = format!("/vaults/{}", created["id"].expect_str());
+
+    for changes in [bucket(&server), json!({"place": directory})] {
+        let edited = api.call_ok(Method::PUT, &path, changes.clone()).await;
+        assert_eq!((&edited["place"]["kind"], &edited["recipient"]), (&changes["place"]["kind"], &json!(RECIPIENT)));
+    }
 }

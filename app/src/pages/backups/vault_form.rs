@@ -15,6 +15,7 @@ use crate::rpc;
 use crate::session::SecretInput;
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{DefaultVault, Encryption, NewVault, S3Credentials, Vault, VaultLocation};
+use quorate_domain::edits::{EditVersion, Editable};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{Problem, VaultId};
@@ -89,6 +90,8 @@ struct VaultInput {
     ca_certificate: String,
     checksums: bool,
     budget: String,
+    /// Is kept if `budget` is not edited, because that text is rounded.
+    stored_budget: Option<JsonU64>,
     recipient: String,
     encryption: Option<Encryption>,
 }
@@ -98,6 +101,7 @@ impl VaultInput {
         let mut input = Self {
             name: vault.name.clone(),
             budget: vault.budget.map_or_else(String::new, |budget| gib_text(budget.0)),
+            stored_budget: vault.budget,
             recipient: vault.recipient.clone().unwrap_or_default(),
             ..Self::default()
         };
@@ -140,7 +144,8 @@ impl VaultInput {
             VaultLocation::Local { directory: text(&self.directory) }
         };
         let recipient = Some(text(&self.recipient)).filter(|recipient| !recipient.is_empty());
-        let budget = parse_budget(&self.budget);
+        let kept_budget = self.stored_budget.filter(|stored| gib_text(stored.0) == self.budget);
+        let budget = kept_budget.map_or_else(|| parse_budget(&self.budget), |kept| Ok(Some(kept)));
         let vault = NewVault {
             name: self.name_or_default(),
             location: vault_location,
@@ -170,7 +175,7 @@ fn parse_budget(input: &str) -> Result<Option<JsonU64>, FieldError> {
         .ok_or_else(|| FieldError { field: "budget".into(), message: message.into() })
 }
 
-/// Formats bytes as GiB. Rounds up to the next tenth, so that saving the form never reduces the budget.
+/// Formats bytes as GiB. Rounds up to the next tenth.
 fn gib_text(bytes: u64) -> String {
     let tenths = bytes / GIB * 10 + (bytes % GIB * 10).div_ceil(GIB);
     match tenths % 10 {
@@ -181,7 +186,11 @@ fn gib_text(bytes: u64) -> String {
 
 #[derive(Clone, Copy)]
 struct VaultForm {
-    id: StoredValue<Option<VaultId>>,
+    /// The storage as the form loaded or last saved it.
+    stored: StoredValue<Option<Vault>>,
+    /// The version of the console's choice of default storage, as the form loaded it.
+    default_version: EditVersion,
+    was_default: bool,
     panel: StoragePanel,
     is_new: bool,
     has_identity: bool,
@@ -221,8 +230,12 @@ impl VaultForm {
             Some(_) => NO_KEY,
         };
 
+        let default = panel.vaults.get_untracked().into_iter().find(|vault| vault.is_default).map(|vault| vault.id);
+
         let text = RwSignal::new;
         Self {
+            default_version: EditVersion::of(&serde_json::json!({"vault": default})),
+            was_default,
             panel,
             is_new: vault.is_none(),
             has_identity: vault.as_ref().is_some_and(|vault| vault.has_identity),
@@ -232,7 +245,7 @@ impl VaultForm {
             console_backups: RwSignal::new(
                 (vault.is_none() || make_default) && panel.needs_console_backups.get_untracked(),
             ),
-            id: StoredValue::new(vault.map(|vault| vault.id)),
+            stored: StoredValue::new(vault),
             name: text(input.name),
             kind: text(if input.is_s3 { "s3" } else { "local" }.to_owned()),
             directory: text(input.directory),
@@ -270,6 +283,7 @@ impl VaultForm {
             ca_certificate: text(self.ca_certificate),
             checksums: self.checksums.get_untracked(),
             budget: text(self.budget),
+            stored_budget: self.stored.with_value(|stored| stored.as_ref()?.budget),
             recipient: if text(self.encryption) == EXISTING_KEY { text(self.recipient) } else { String::new() },
             encryption: match text(self.encryption).as_str() {
                 GENERATED_KEY => Some(Encryption::Generate),
@@ -303,20 +317,20 @@ impl VaultForm {
             return Err(AppError(Problem::field("recipient", "Enter an age recipient, which starts with age1")));
         }
 
-        let saved = match self.id.get_value() {
-            Some(id) => rpc::vaults::edit_vault(id, vault, secret, token, identity).await?,
+        let saved = match self.stored.get_value() {
+            Some(old) => rpc::vaults::edit_vault(old.id.clone(), vault, secret, token, identity, old.version()).await?,
             None => rpc::vaults::create_vault(vault, secret, token, identity).await?,
         };
-        let _ = self.id.try_set_value(Some(saved.id.clone()));
+        let _ = self.stored.try_set_value(Some(saved.clone()));
         if encryption == GENERATED_KEY {
             let _ = self.recipient.try_set(saved.recipient.clone().unwrap_or_default());
             let _ = self.encryption.try_set(EXISTING_KEY.to_owned());
         }
 
         let move_schedules = is_default && move_schedules;
-        if is_default != saved.is_default || move_schedules {
+        if is_default != self.was_default || move_schedules {
             let vault = is_default.then(|| saved.id.clone());
-            rpc::vaults::set_default_vault(DefaultVault { vault, move_schedules }).await?;
+            rpc::vaults::set_default_vault(DefaultVault { vault, move_schedules }, self.default_version).await?;
         }
         if console_backups {
             match rpc::console::enable_console_backups(Some(saved.id.clone())).await {
@@ -437,7 +451,7 @@ impl VaultForm {
     }
 
     fn access_key_fields(self) -> AnyView {
-        let is_existing_vault = self.id.with_value(Option::is_some);
+        let is_existing_vault = self.stored.with_value(Option::is_some);
         let hint = if is_existing_vault {
             "Leave empty to keep the stored key and token, unless the endpoint changes."
         } else {
@@ -492,7 +506,7 @@ mod tests {
 
     #[test]
     fn unedited_backup_storage_form_submits_the_original_settings() {
-        let mut vault = sample::vault();
+        let mut vault = Vault { budget: Some(JsonU64(GIB + 1)), ..sample::vault() };
         let to_request = |vault: &Vault| NewVault::from(vault);
         assert_eq!(VaultInput::from_vault(&vault).to_request(), Ok(to_request(&vault)));
         vault.location = VaultLocation::S3 {
