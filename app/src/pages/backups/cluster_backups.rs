@@ -43,7 +43,7 @@ pub(crate) fn cluster_backups_view(
     let default_vault = RwSignal::new(page.default_vault);
     provide_context(ClusterDefault(default_vault));
     let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
-    let take = can_take.then(|| take::button(id, list, vaults, schedules, default_vault));
+    let take = can_take.then(|| take::button(id, list, vaults, default_vault));
     let uploading = RwSignal::new(false);
     let upload = match Session::get().can_in(Some(cluster), Action::ManageSnapshots) {
         true => open_dialog_button("Upload…", uploading),

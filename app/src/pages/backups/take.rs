@@ -1,4 +1,4 @@
-//! Takes a manual snapshot, into the default storage or else that of the cluster's schedule.
+//! Takes a manual snapshot, by default into the storage that the API would use.
 
 use super::list::SnapshotList;
 use super::upload::vault_options;
@@ -10,17 +10,13 @@ use crate::data::{BoxedView, memo};
 use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::backups::snapshots::{BackupSettings, Schedule, Vault};
+use quorate_domain::backups::snapshots::{BackupSettings, StoragePurpose, Vault, rank_destinations};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::{Action, ClusterId, VaultId};
 
-/// An installation creates the first schedule, so a later one is the user's choice.
-fn preselected(default: Option<VaultId>, schedules: &[Schedule], vaults: &[Vault]) -> String {
-    let scheduled =
-        schedules.iter().rfind(|schedule| schedule.settings.enabled).map(|schedule| &schedule.settings.vault);
-    let oldest = vaults.first().map(|vault| &vault.id);
-    let console_default = vaults.iter().find(|vault| vault.is_default).map(|vault| &vault.id);
-    default.as_ref().or(console_default).or(scheduled).or(oldest).map(VaultId::to_string).unwrap_or_default()
+fn preselected(default: Option<VaultId>, vaults: &[Vault]) -> String {
+    let ranked = rank_destinations(vaults, default.as_ref(), &StoragePurpose::ManualSnapshot);
+    ranked.first().map(|vault| vault.id.to_string()).unwrap_or_default()
 }
 
 /// The button that takes a snapshot. If there are several backup storage locations, a dialog asks which to use.
@@ -28,7 +24,6 @@ pub(super) fn button(
     cluster: StoredValue<ClusterId>,
     list: SnapshotList,
     vaults: RwSignal<Vec<Vault>>,
-    schedules: RwSignal<Vec<Schedule>>,
     default: RwSignal<Option<VaultId>>,
 ) -> AnyView {
     let (dialog_open, task, toasts) = (RwSignal::new(false), RequestTask::new(), Toasts::get());
@@ -58,7 +53,7 @@ pub(super) fn button(
     let has_several_vaults = memo(move || vaults.with(|vaults| vaults.len() > 1));
     let on_press = Callback::new(move |()| {
         if has_several_vaults.get_untracked() {
-            vault.set(preselected(default.get_untracked(), &schedules.get_untracked(), &vaults.get_untracked()));
+            vault.set(preselected(default.get_untracked(), &vaults.get_untracked()));
             dialog_open.set(true);
         } else {
             start.try_run(());
