@@ -4,7 +4,7 @@
 //! fields.
 
 use super::install_cluster;
-use super::restore_fields::BumpFields;
+use super::restore_fields::{BumpFields, UserFields};
 use crate::components::display::{Tone, problem_view, text_note, time};
 use crate::components::forms::CheckBox;
 use crate::error::AppError;
@@ -48,10 +48,10 @@ fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -
         form.tls.set(scheme == Scheme::Https);
     }
     let new_ca = (scheme == Some(Scheme::Https)).then(|| RwSignal::new(false));
-    let plan = RwSignal::new(None::<PlanView>);
+    let (users, plan) = (UserFields::default(), RwSignal::new(None::<PlanView>));
     let id = snapshot.id.clone();
     let submit = Callback::new(move |()| {
-        let request = restore_request(&id, bump, new_ca.is_some_and(|new_ca| new_ca.get_untracked()), form);
+        let request = restore_request(&id, bump, new_ca.is_some_and(|new_ca| new_ca.get_untracked()), users, form);
         form.task.run(move || async move {
             let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
             let response = rpc::operations::plan(request)
@@ -63,7 +63,7 @@ fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -
         });
     });
     form_or_review(plan, "Restore", move || {
-        install_cluster::view(form, snapshot_section(&snapshot, bump, new_ca, form), submit)
+        install_cluster::view(form, snapshot_section(&snapshot, bump, new_ca, users, form), submit)
     })
 }
 
@@ -76,6 +76,7 @@ fn restore_request(
     snapshot: &SnapshotId,
     bump: BumpFields,
     new_ca: bool,
+    users: UserFields,
     form: install_cluster::InstallForm,
 ) -> Result<PlanRequest, Vec<FieldError>> {
     let mut field_errors = Vec::new();
@@ -86,7 +87,14 @@ fn restore_request(
             let bump = Some(bump).filter(|bump| *bump != RevisionBump::Calculated);
             plan_request(
                 OperationKind::RestoreNew,
-                &RestoreNewParams { snapshot: snapshot.clone(), bump, new_ca, install },
+                &RestoreNewParams {
+                    snapshot: snapshot.clone(),
+                    bump,
+                    new_ca,
+                    snapshot_users: users.snapshot_users.get_untracked(),
+                    disable_authentication: users.disable_authentication.get_untracked(),
+                    install,
+                },
             )
         }
         _ => Err(field_errors),
@@ -108,6 +116,7 @@ fn snapshot_section(
     snapshot: &Snapshot,
     bump: BumpFields,
     new_ca: Option<RwSignal<bool>>,
+    users: UserFields,
     form: install_cluster::InstallForm,
 ) -> AnyView {
     let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
@@ -136,6 +145,7 @@ fn snapshot_section(
             {ca_choice}
         </section>
         {bump.view(form.task)}
+        {users.view()}
     }
     .into_any()
 }

@@ -118,6 +118,25 @@ async fn soak_revert_that_disables_authentication_needs_an_acceptance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_new_cluster_gets_the_current_users_of_the_snapshots_cluster() {
+    let cluster = LabCluster::with_hosts(2, 1).await;
+    cluster.assert_console_can_write("/kept").await;
+    let open = cluster.take_verified_snapshot_id().await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+    set_password(&cluster, "app", "first").await;
+
+    let mut install = cluster.env.install_params("copy");
+    install["members"] = json!([{"host": cluster.env.host_ids[1]}]);
+    cluster.run("restore_new", json!({"snapshot": open, "install": install})).await;
+    let read = async |login: &str| {
+        let endpoint = format!("--endpoints=http://{}:2379", cluster.host(1).address);
+        cluster.exec(1, &format!("etcdctl {endpoint} {login} get /kept --keys-only 2>&1; true")).await
+    };
+    assert!(read("").await.contains("user name is empty"));
+    assert_eq!(read("--user app:first").await.trim(), "/kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshot_of_an_uninstalled_cluster_needs_no_password() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.run("set_authentication", cluster.auth_params(true)).await;

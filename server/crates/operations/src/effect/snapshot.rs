@@ -38,9 +38,13 @@ pub struct AuthChange {
 }
 
 impl AuthChange {
+    pub fn unless_empty(self) -> Option<Self> {
+        (self.users.is_some() || self.enabled.is_some()).then_some(self)
+    }
+
     pub fn summary(&self) -> String {
         let users = self.users.as_ref().map(|source| match source {
-            UserSource::SafetySnapshot { member } => format!("copy the current users and roles from {member}"),
+            UserSource::SafetySnapshot { member, .. } => format!("copy the current users and roles from {member}"),
             UserSource::DataDir { host_name, directory, .. } => {
                 format!("copy the current users and roles from {directory} on {host_name}")
             }
@@ -55,7 +59,12 @@ impl AuthChange {
 #[serde(rename_all = "snake_case")]
 pub enum UserSource {
     /// The snapshot that this operation takes of a member.
-    SafetySnapshot { member: String },
+    SafetySnapshot {
+        member: String,
+        /// The member's cluster, unless it is the operation's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cluster: Option<ClusterId>,
+    },
     /// A member's own database, which does not change without quorum.
     DataDir { host: HostId, host_name: String, directory: String },
 }

@@ -7,6 +7,7 @@ use crate::steps::files;
 use crate::steps::restore::processing_timeout_seconds;
 use crate::survivor;
 use quorate_bolt::Sha256;
+use quorate_domain::ClusterId;
 use quorate_etcd::stored_auth::{self, AuthBuckets};
 use quorate_remote::Command;
 use std::fs::{self, File};
@@ -47,7 +48,9 @@ impl StepExecutor {
 
     async fn read_users(&self, source: &UserSource, scratch: &Path) -> Result<AuthBuckets, OperationError> {
         let read = match source {
-            UserSource::SafetySnapshot { member } => self.read_saved_users(member, scratch).await,
+            UserSource::SafetySnapshot { member, cluster } => {
+                self.read_saved_users(cluster.as_ref(), member, scratch).await
+            }
             UserSource::DataDir { host, host_name, directory } => {
                 let host = self.planner.connect(host, host_name).await?;
                 survivor::stored_users(&host, directory).await
@@ -61,8 +64,14 @@ impl StepExecutor {
         })
     }
 
-    async fn read_saved_users(&self, member: &str, scratch: &Path) -> Result<AuthBuckets, CallError> {
-        let cluster = self.task.cluster.as_ref().ok_or_else(|| "the operation has no cluster ID".to_owned())?;
+    async fn read_saved_users(
+        &self,
+        cluster: Option<&ClusterId>,
+        member: &str,
+        scratch: &Path,
+    ) -> Result<AuthBuckets, CallError> {
+        let cluster =
+            cluster.or(self.task.cluster.as_ref()).ok_or_else(|| "the operation has no cluster ID".to_owned())?;
         let (saved, _) = self.planner.snapshots.save_snapshot(&self.task.operation, cluster, member).await?;
         self.planner.snapshots.fetch_snapshot(&saved.id, scratch).await?;
         let path = scratch.to_owned();

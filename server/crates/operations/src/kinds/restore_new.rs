@@ -16,10 +16,10 @@ use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, accounts, binaries};
 use ca::InheritedCa;
 use futures::future::join_all;
-use quorate_domain::SecretId;
 use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::conf::InitialState;
+use quorate_domain::etcd::restored_auth::AuthChoice;
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
@@ -45,10 +45,13 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     params.bump = Some(bump);
     let ca = InheritedCa::find(planner, &params, source).await?;
     let target = install_cluster::target(&params.install);
-    let auth = Box::pin(RestoredAuth::for_new_cluster(planner, target, &params.install.token, &snapshot, source)).await;
+    let choice =
+        AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
+    let auth =
+        Box::pin(RestoredAuth::for_new_cluster(planner, target, &params.install.token, &snapshot, source, choice))
+            .await?;
     let etcdutl_releases = Box::pin(select_etcdutl_releases(&mut inspection)).await;
-    let mut plan =
-        build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, auth.access.as_ref(), &ca)?;
+    let mut plan = build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, &auth, &ca)?;
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
     let staging = join_all(hosts.map(|(host, surveyed)| staging_space_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
@@ -104,12 +107,12 @@ fn build_plan(
     etcdutl_releases: &EtcdutlReleases,
     snapshot: &Snapshot,
     existing_clusters: &[ClusterRecord],
-    access: Option<&SecretId>,
+    auth: &RestoredAuth,
     ca: &InheritedCa<'_>,
 ) -> Result<Plan, PlanError> {
     let (install, InstallInspection { hosts, survey, release, .. }) = (&params.install, inspection);
     let mut target = install_cluster::target(install);
-    target.access = access.cloned().or(target.access);
+    target.access = auth.access.clone().or(target.access);
     let mut checks = restoring::snapshot_checks(snapshot);
     checks.push(restoring::version_check("", snapshot, install.version(), params.bump()));
     checks.extend(InheritedAlarms::for_snapshot(snapshot, install.quota.0).checks());
@@ -139,7 +142,7 @@ fn build_plan(
             etcdutl_releases,
             &target,
             snapshot,
-            access,
+            auth,
             ca.source(),
         ),
         checks,
@@ -196,11 +199,11 @@ fn steps(
     etcdutl_releases: &EtcdutlReleases,
     target: &ClusterTarget,
     snapshot: &Snapshot,
-    login: Option<&SecretId>,
+    auth: &RestoredAuth,
     ca_source: Option<&ClusterRecord>,
 ) -> Vec<Step> {
     let install = &params.install;
-    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, login, None);
+    let (snapshot_ref, has_checksum) = restoring::snapshot_ref(snapshot, auth.access.as_ref(), auth.change.as_ref());
     let snapshot_work =
         |snapshot_work: fn(_) -> SnapshotWork| vec![Effect::Snapshot(snapshot_work(snapshot_ref.clone())).into()];
     let actions =
@@ -333,10 +336,20 @@ pub(crate) mod tests {
             snapshot: snapshot.id.clone(),
             bump: Some(RevisionBump::Disabled),
             new_ca: false,
+            snapshot_users: false,
+            disable_authentication: false,
             install,
         };
-        build_plan(&params, &inspection, &etcdutl_releases, &snapshot, existing_clusters, None, &InheritedCa::Unused)
-            .expect("a plan")
+        build_plan(
+            &params,
+            &inspection,
+            &etcdutl_releases,
+            &snapshot,
+            existing_clusters,
+            &RestoredAuth::default(),
+            &InheritedCa::Unused,
+        )
+        .expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {

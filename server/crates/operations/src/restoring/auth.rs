@@ -2,10 +2,10 @@
 
 mod current;
 
-use super::inspect::{LiveStatus, MemberHost};
+use super::inspect::{LiveStatus, MemberHost, live_status};
 use crate::certificates::credentials_id;
 use crate::context::Planner;
-use crate::effect::{Action, AuthCall, AuthChange, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
+use crate::effect::{Action, AuthCall, AuthChange, ClusterTarget, ClusterUpdate, Effect, LaneLocation, UserSource};
 use crate::error::PlanError;
 use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::steps::ReversibleActions;
@@ -38,6 +38,30 @@ pub(crate) struct RestoredAuth {
     login_note: Option<String>,
 }
 
+/// The users and the setting that restored data gets from its snapshot and from the cluster.
+struct MergedAuth {
+    restored: Option<SnapshotAuth>,
+    change: AuthChange,
+    /// `None` if the setting is that of a snapshot that cannot be read.
+    enabled: Option<bool>,
+}
+
+impl MergedAuth {
+    fn new(current: &CurrentAuth, stored: Option<SnapshotAuth>, choice: AuthChoice) -> Self {
+        let in_snapshot = stored.as_ref().map(|stored| &stored.auth);
+        let decision = choice.decide(current.was_enabled, current.auth(), in_snapshot);
+        let enabled = decision.enabled.or(in_snapshot.map(|auth| auth.enabled));
+
+        let (users, kept) = current.users.clone().filter(|_| decision.keeps_current_users).unzip();
+        let mut restored = kept.or(stored);
+        if let Some(restored) = &mut restored {
+            // An unknown setting can be on.
+            restored.auth.enabled = enabled.unwrap_or(true);
+        }
+        Self { restored, change: AuthChange { users, enabled: decision.enabled }, enabled }
+    }
+}
+
 impl RestoredAuth {
     /// Plans the users of a snapshot that replaces a cluster's data. `live` is `None` in a quorum recovery.
     pub async fn for_restore(
@@ -49,35 +73,24 @@ impl RestoredAuth {
         choice: AuthChoice,
     ) -> Result<Self, PlanError> {
         let read_current = Box::pin(CurrentAuth::read(planner, record, live, member_hosts));
-        let (mut restored, current) = tokio::join!(planner.snapshots.snapshot_auth(snapshot), read_current);
+        let (stored, current) = tokio::join!(planner.snapshots.snapshot_auth(snapshot), read_current);
         let current = current?;
-        let in_snapshot = restored.as_ref().map(|stored| &stored.auth);
-        let decision = choice.decide(current.was_enabled, current.auth(), in_snapshot);
-        let enabled = decision.enabled.or(in_snapshot.map(|auth| auth.enabled));
+        let MergedAuth { restored, change, enabled } = MergedAuth::new(&current, stored, choice);
 
-        let kept = current.users.clone().filter(|_| decision.keeps_current_users);
-        let users = kept.as_ref().map(|(source, _)| source.clone());
-        restored = kept.map(|(_, users)| users).or(restored);
-        if let Some(restored) = &mut restored {
-            // An unknown setting can be on.
-            restored.auth.enabled = enabled.unwrap_or(true);
-        }
-
-        let keeps_login = users.is_some() && current.accepts_console;
+        let keeps_login = change.users.is_some() && current.accepts_console;
         let mut planned =
             Self::compare(planner, record, &current, restored.as_ref(), Some(snapshot), keeps_login).await;
-        if users.is_some() {
+        if change.users.is_some() {
             // Only the first warning is about the setting.
             planned.warnings.truncate(usize::from(enabled.is_some_and(|enabled| enabled != current.was_enabled)));
-        } else if decision.enabled == Some(true) {
+        } else if change.enabled == Some(true) {
             planned.warnings.insert(0, STAYS_ENABLED_WARNING.to_owned());
         }
         planned.state = match enabled {
             Some(true) => Some(AuthState::Enabled),
             _ => current.was_enabled.then_some(AuthState::Disabled),
         };
-        planned.change = Some(AuthChange { users, enabled: decision.enabled })
-            .filter(|change| change.users.is_some() || change.enabled.is_some());
+        planned.change = change.unless_empty();
         Ok(planned)
     }
 
@@ -157,27 +170,47 @@ impl RestoredAuth {
         self
     }
 
-    /// Gives a new cluster the login of the snapshot's cluster, or else a new login if it needs one.
+    /// Gives a new cluster the current users, the setting and the console's login of the snapshot's cluster.
     pub async fn for_new_cluster(
         planner: &Planner,
         cluster: ClusterTarget,
         token: &str,
         snapshot: &Snapshot,
         source: Option<&ClusterRecord>,
-    ) -> Self {
+        choice: AuthChoice,
+    ) -> Result<Self, PlanError> {
         let (from, to) = (source.and_then(|source| source.access.clone()), credentials_id(&cluster.name, token));
         let access = load_access(planner, from.as_ref()).await;
         let copy = from.filter(|_| access.login().is_some()).map(|from| AuthCall::CopyLogin { from, to: to.clone() });
 
+        let mut current = CurrentAuth::default();
+        if let Some(source) = source {
+            // The hosts of a lost site would delay the plan, so only etcd is asked.
+            let live = live_status(planner, source).await;
+            current = Box::pin(CurrentAuth::read(planner, source, Some(&live), &[])).await?;
+        }
         let stored = planner.snapshots.snapshot_auth(snapshot).await;
-        let warnings = stored.iter().flat_map(|stored| restore_warnings(false, None, &stored.auth, &[])).collect();
-        let login_note = describe_login_change(stored, access).await;
+        let MergedAuth { restored, mut change, enabled } = MergedAuth::new(&current, stored, choice);
+        if let Some(UserSource::SafetySnapshot { cluster, .. }) = &mut change.users {
+            *cluster = source.map(|source| source.id.clone());
+        }
+
+        let turns_off = current.was_enabled && enabled == Some(false);
+        let mut warnings: Vec<String> =
+            restored.iter().flat_map(|restored| restore_warnings(turns_off, None, &restored.auth, &[])).collect();
+        if change.users.is_some() && current.was_enabled && !turns_off {
+            warnings.clear();
+        } else if change.enabled == Some(true) {
+            warnings = vec![STAYS_ENABLED_WARNING.to_owned()];
+        }
+        let keeps_login = change.users.is_some() && current.accepts_console && copy.is_some();
+        let login_note = if keeps_login { None } else { describe_login_change(restored, access).await };
 
         let call = copy.or_else(|| login_note.is_some().then(|| new_login(to.clone())));
         let access = call.is_some().then_some(to);
         let actions = call.map(|call| Effect::Auth { cluster, call }.into()).into_iter().collect();
         let store_login = ReversibleActions { actions, undo: Vec::new() };
-        Self { access, store_login, warnings, login_note, ..Self::default() }
+        Ok(Self { access, change: change.unless_empty(), store_login, warnings, login_note, ..Self::default() })
     }
 
     pub fn add_to(self, mut plan: Plan) -> Plan {

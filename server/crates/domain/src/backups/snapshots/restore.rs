@@ -108,6 +108,13 @@ pub struct RestoreNewParams {
     /// clients stay valid.
     #[serde(default)]
     pub new_ca: bool,
+    /// Use the snapshot's etcd users, passwords and roles. By default, the cluster gets the current ones of the snapshot's
+    /// cluster, if that cluster is available.
+    #[serde(default)]
+    pub snapshot_users: bool,
+    /// Turn etcd authentication off. By default, it is on if it is on in the snapshot or in its cluster.
+    #[serde(default)]
+    pub disable_authentication: bool,
     /// The cluster to install.
     pub install: InstallParams,
 }

@@ -13,6 +13,7 @@ use quorate_domain::etcd::restored_auth::{AuthState, SnapshotAuth};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+#[derive(Default)]
 pub(super) struct CurrentAuth {
     /// `None` if neither the cluster nor any member's database can be read.
     pub users: Option<(UserSource, SnapshotAuth)>,
@@ -62,7 +63,7 @@ async fn read_from_api(
     // A member that is cut off responds too, and may lack the last change.
     let is_healthy = |name: &&String| observation.roster.members.iter().any(|m| m.healthy && m.name == **name);
     let member = voters.iter().find(is_healthy)?.clone();
-    Some((UserSource::SafetySnapshot { member }, SnapshotAuth { auth, ..SnapshotAuth::default() }))
+    Some((UserSource::SafetySnapshot { member, cluster: None }, SnapshotAuth { auth, ..SnapshotAuth::default() }))
 }
 
 async fn read_from_hosts(planner: &Planner, member_hosts: &[MemberHost]) -> Option<(UserSource, SnapshotAuth)> {
