@@ -17,7 +17,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::names::check_name;
 use quorate_domain::pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate};
-use quorate_domain::{ClusterId, Problem};
+use quorate_domain::{ClusterId, Problem, ProblemKind, Scope};
 use quorate_etcd::RawCredentials;
 use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, inspect_each, strict_client_warning, trusts};
 use quorate_store::{CLUSTER_ACCESS_PURPOSE, CertificateName, Tx};
@@ -166,6 +166,14 @@ impl Pki {
         request: NewClientCertificate,
     ) -> Result<ClientCertificate, CoreError> {
         let (record, audit) = self.authorize(permit, "client_certificate.issue").await?;
+        for other in self.store.clusters_sharing_a_ca_with(&record.id).await? {
+            if self.auth.permit::<act::RunDangerous>(permit.actor(), Scope::Cluster(other)).await.is_err() {
+                let title = format!("{} shares its CA with a cluster that you do not administer", record.name);
+                let detail =
+                    "The certificate would be valid there too. Ask an admin of both clusters, or rotate the CA.";
+                return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into());
+            }
+        }
         check_name(&request.name).map_err(|reason| Problem::field("name", reason))?;
         let user = request.user.unwrap_or_default();
         if user.chars().count() > MAX_COMMON_NAME_CHARS || user.contains(char::is_control) {

@@ -63,6 +63,16 @@ impl Store {
             .collect()
     }
 
+    /// The other registered clusters that have one of the CAs of `cluster`.
+    pub async fn clusters_sharing_a_ca_with(&self, cluster: &ClusterId) -> Result<Vec<ClusterId>> {
+        let query = sqlx::query(
+            "SELECT DISTINCT cluster FROM cluster_certificates WHERE cluster != ?1 AND cluster IN (SELECT id FROM clusters)
+                 AND certificate IN (SELECT certificate FROM cluster_certificates WHERE cluster = ?1 AND instr(name, ?2) != 1)",
+        );
+        let rows = self.reader().all(query.bind(cluster.as_str()).bind(MEMBER_PREFIX), READ_ACTION).await?;
+        rows.iter().map(|row| row.parsed("cluster")).collect()
+    }
+
     pub async fn certificate_with_key(
         &self,
         cluster: &ClusterId,
