@@ -2,11 +2,8 @@
 //! console's own environment.
 
 use super::ImportError;
-use super::read::RecordSink;
+use super::read::{BACKSLASH_CAUSE, RecordSink, UNQUOTED_CAUSE, is_hash_word};
 use quorate_domain::keys::{ImportFormat, ImportSwitch};
-
-const BACKSLASH_CAUSE: &str =
-    "a backslash may begin an escape sequence, or be part of the value, as in a Windows path.";
 
 /// Numbers the lines of a text with LF, CRLF or CR line ends.
 fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
@@ -41,6 +38,9 @@ pub(super) fn parse_env(text: &str, sink: &mut RecordSink<'_>) -> Result<(), Imp
             value
         } else {
             let mut value = without_comment(rest).trim().to_owned();
+            if value.is_empty() && is_hash_word(rest) {
+                sink.ask(ImportSwitch::EmptyValues, Some(number), UNQUOTED_CAUSE)?;
+            }
             let cause = "a trailing backslash may continue the value on the next line, or be part of the value.";
             while value.ends_with('\\')
                 && lines.peek().is_some_and(|(_, next)| !next.trim().is_empty())
@@ -88,7 +88,7 @@ fn may_be_path(text: &str) -> bool {
         match next.next() {
             None | Some(' ' | '-' | '"') => true,
             Some('\\') => next.next() == Some('n'),
-            Some(c) if c.is_uppercase() && next.next().is_some_and(char::is_lowercase) => true,
+            Some(c) if c.is_uppercase() && is_lowercase_word(next.as_str()) => true,
             Some(_) => rest.contains(' ') && text[..text.len() - rest.len()].contains(' '),
         }
     };
@@ -100,6 +100,13 @@ fn may_be_path(text: &str) -> bool {
             'u' => !rest.get(..4).is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit())),
             _ => c.is_alphanumeric(),
         })
+}
+
+/// Whether `text` begins with a word of small letters, which only punctuation may follow.
+fn is_lowercase_word(text: &str) -> bool {
+    let word = text.split([' ', '\\', '\'', '-']).next().unwrap_or_default();
+    let word = word.trim_end_matches(|c: char| c.is_ascii_punctuation());
+    !word.is_empty() && word.chars().all(char::is_lowercase)
 }
 
 /// Reads a value of adjacent quoted, escaped and plain pieces, as a shell does. Also returns the source text of the

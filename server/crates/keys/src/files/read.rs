@@ -18,6 +18,14 @@ use quorate_domain::reading::Reading;
 use std::collections::BTreeMap;
 use std::io::Read;
 
+pub(super) const BACKSLASH_CAUSE: &str =
+    "a backslash may begin an escape sequence, or be part of the value, as in a Windows path.";
+pub(super) const UNQUOTED_CAUSE: &str =
+    "the value is empty, because an unquoted # begins a comment, or & an anchor. Quote the value to keep that text.";
+/// The characters that JSON and YAML write as a backslash and a letter.
+const ESCAPED: [(u8, u8); 8] =
+    [(b'\n', b'n'), (b'\r', b'r'), (b'\t', b't'), (8, b'b'), (12, b'f'), (7, b'a'), (11, b'v'), (27, b'e')];
+
 /// Passes each record of a file to `emit`, in file order. `name` is the file name, which helps to detect the format.
 ///
 /// # Errors
@@ -104,6 +112,18 @@ impl RecordSink<'_> {
             }
             record.value = decode(decoding, &record.value).ok_or_else(|| invalid("value"))?;
         }
+        let has_escapes = matches!(
+            self.report.format,
+            ImportFormat::Json | ImportFormat::Ndjson | ImportFormat::JsonMap | ImportFormat::Yaml
+        );
+        // A record with a revision was written by a program.
+        if has_escapes
+            && record.mod_revision.is_none()
+            && let Some(path) = unescaped_windows_path(&record.value)
+            && self.ask(ImportSwitch::LiteralBackslashes, Some(line), BACKSLASH_CAUSE)?
+        {
+            record.value = path;
+        }
         let size = (record.key.0.len() + record.value.len()) as u64;
         self.bytes_left = self.bytes_left.checked_sub(size).ok_or_else(|| expansion_error(line))?;
         self.all_values_empty &= record.value.is_empty();
@@ -173,6 +193,19 @@ impl RecordSink<'_> {
         }
         Ok(self.report)
     }
+}
+
+/// The source text of a value such as `"C:\new"`, in which a parser took the separators for escape sequences.
+fn unescaped_windows_path(value: &[u8]) -> Option<Vec<u8>> {
+    let letter = |byte: u8| ESCAPED.iter().find(|(escaped, _)| *escaped == byte).map(|(_, letter)| *letter);
+    let [b'A'..=b'Z', b':', first, b'a'..=b'z', ..] = *value else { return None };
+    letter(first)?;
+    Some(value.iter().flat_map(|byte| letter(*byte).map_or(vec![*byte], |letter| vec![b'\\', letter])).collect())
+}
+
+/// Whether the text after a separator is one word such as `#fff`, which is more likely a value than a comment.
+pub(super) fn is_hash_word(text: &str) -> bool {
+    text.trim().strip_prefix('#').is_some_and(|word| !word.is_empty() && !word.contains(char::is_whitespace))
 }
 
 pub(super) fn expansion_error(line: u64) -> ImportError {

@@ -277,12 +277,13 @@ fn markdown_cells(row: &ByteRecord) -> ByteRecord {
     cells.iter().map(|cell| cell.trim_ascii()).collect()
 }
 
-/// The text of a Markdown cell, which may be formatted as code or have escaped punctuation.
+/// The text of a Markdown cell, which may be formatted as code or bold, or have escaped punctuation.
 fn markdown_text(cell: &str, line: u64, sink: &RecordSink<'_>) -> Result<String, ImportError> {
-    let code = cell.strip_prefix('`').and_then(|cell| cell.strip_suffix('`')).filter(|code| !code.contains('`'));
+    let inner = |mark| cell.strip_prefix(mark)?.strip_suffix(mark).filter(|text| !text.contains(mark));
+    let code = inner("`").or(inner("**").filter(|text| !text.is_empty() && !text.contains('*')));
     let unescape = |text: String, c: char| text.replace(&format!("\\{c}"), &c.to_string());
     let text = code.map_or_else(|| "_*`[]<>#\\".chars().fold(cell.to_owned(), unescape), str::to_owned);
-    let cause = "backticks or backslashes in a cell may be Markdown formatting, or part of the text.";
+    let cause = "backticks, asterisks or backslashes in a cell may be Markdown formatting, or part of the text.";
     let is_literal = text == cell || sink.ask(ImportSwitch::LiteralMarkup, Some(line), cause)?;
     Ok(if is_literal { cell.to_owned() } else { text })
 }

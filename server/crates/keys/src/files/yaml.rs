@@ -3,17 +3,18 @@
 
 use super::ImportError;
 use super::fields::{INVALID_RECORD_ERROR, RecordDialect, RecordFields};
-use super::read::{RecordSink, decode, expansion_error};
+use super::read::{RecordSink, UNQUOTED_CAUSE, decode, expansion_error, is_hash_word};
 use super::tree::{self, Content, Node};
 use crate::forms::yaml::{events, reason};
 use granit_parser::{Event, ScalarStyle, Tag};
-use quorate_domain::keys::ImportDecoding;
+use quorate_domain::keys::{ImportDecoding, ImportSwitch};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 /// The size that each node adds to the size of its text, so that aliases of empty nodes also count toward the limit.
 const NODE_OVERHEAD_BYTES: u64 = 8;
+const CORE_TAGS: &str = "tag:yaml.org,2002:";
 
 #[derive(Clone)]
 struct MeasuredNode<'a> {
@@ -39,6 +40,9 @@ pub(super) fn read(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportEr
     // `nodes` counts the nodes in memory, and `anchored_nodes` counts those that an anchor may keep alive.
     let (mut nodes, mut anchored_nodes) = (0, 0);
     let mut has_anchor = false;
+    let is_hashed = |line: &str| line.split_once(": ").is_some_and(|(_, value)| is_hash_word(value));
+    let hashed_lines: HashSet<u64> =
+        (1..).zip(text.lines()).filter(|(_, line)| is_hashed(line)).map(|(number, _)| number).collect();
     for event in events(text) {
         let (event, span) = event.map_err(|error| {
             let position = error.marker();
@@ -70,8 +74,18 @@ pub(super) fn read(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportEr
             }
             Event::Scalar { value, style, anchor_id, tag, .. } => {
                 let size = NODE_OVERHEAD_BYTES + value.len() as u64;
+                if tag.as_ref().is_some_and(|tag| tag.suffix_in_namespace(CORE_TAGS).is_none()) {
+                    let reason = "the value has a YAML tag that only its own program can read. If ! is part of the value, quote the value.";
+                    return Err(ImportError::at(line, reason));
+                }
                 let content = scalar_content(value, style, tag.as_deref())
                     .ok_or_else(|| ImportError::at(line, "the !!binary value is not valid base64."))?;
+                if matches!(&content, Content::Null(spelling) if spelling.is_empty())
+                    && let Some(name) = open.last().and_then(|parent| parent.children.last())
+                    && (anchor_id != 0 || hashed_lines.contains(&name.line))
+                {
+                    sink.ask(ImportSwitch::EmptyValues, Some(name.line), UNQUOTED_CAUSE)?;
+                }
                 (anchor_id, MeasuredNode { node: Rc::new(Node { line, content }), size, height: 0 })
             }
             Event::Alias { anchor_id, .. } => {
@@ -107,7 +121,7 @@ pub(super) fn read(text: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportEr
 }
 
 fn scalar_content<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>) -> Option<Content<'a>> {
-    if tag.is_some_and(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:").is_some_and(|name| name == "binary")) {
+    if tag.is_some_and(|tag| tag.suffix_in_namespace(CORE_TAGS).is_some_and(|name| name == "binary")) {
         return decode(ImportDecoding::Base64, text.as_bytes()).map(|bytes| Content::Scalar(bytes.into()));
     }
     let untagged_plain = tag.is_none() && matches!(style, ScalarStyle::Plain { .. });

@@ -26,6 +26,29 @@ fn backslashes_that_may_belong_to_a_path_raise_a_question() {
 }
 
 #[test]
+fn windows_path_in_json_or_yaml_raises_a_question() {
+    for file in [r#"{"dir": "C:\new\reports"}"#, r#"dir: "C:\new\reports""#] {
+        assert_asks(file, LiteralBackslashes, &[&[("dir", r"C:\new\reports")], &[("dir", "C:\new\reports")]]);
+    }
+    assert_asks(r#"PW="a8\nQz!x""#, LiteralBackslashes, &[&[("PW", r"a8\nQz!x")], &[("PW", "a8\nQz!x")]]);
+    assert_reads(r#"{"text": "A:\n  b"}"#, AUTO, JsonMap, &[("text", "A:\n  b")], &[]);
+}
+
+#[test]
+fn value_that_is_read_as_syntax_is_not_imported_as_empty() {
+    for file in ["a: x\nb: #fff\n", "a: x\nb: &secret\n", "a=x\nb= #fff\n"] {
+        assert_asks(file, EmptyValues, &[&[("a", "x"), ("b", "")]]);
+    }
+    assert_reads("a: x\nb: # not set\n", AUTO, Yaml, &[("a", "x"), ("b", "")], &[]);
+    assert_reads("a: !!str 1\n", AUTO, Yaml, &[("a", "1")], &[]);
+    for file in ["a: x\nb: !secret\n", "a: x\nb: !vault |\n  secret\n"] {
+        assert_refused(file, "YAML tag");
+    }
+    let bold = "| key | value |\n|---|---|\n| **/a** | 1 |\n";
+    assert_asks(bold, LiteralMarkup, &[&[("**/a**", "1")], &[("/a", "1")]]);
+}
+
+#[test]
 fn ordinary_backslashes_need_no_question() {
     for (written, value) in [
         (r#""-----BEGIN KEY-----\nabc\n-----END KEY-----""#, "-----BEGIN KEY-----\nabc\n-----END KEY-----"),
