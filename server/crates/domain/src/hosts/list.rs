@@ -56,9 +56,38 @@ impl HostList {
             list.read_lines(&text, inventory);
         }
         list.hosts.sort_by_key(|(number, _)| *number);
+        for (line, host) in std::mem::take(&mut list.hosts) {
+            let host = list.check(line, host);
+            list.add(line, host);
+        }
         list.errors.sort_by_key(|(number, _)| *number);
         list.errors.dedup();
         list
+    }
+
+    /// Finds the mistakes that any format can have.
+    fn check(&mut self, line: usize, mut host: NewHost) -> Result<NewHost, String> {
+        let SshTarget { user, address, port } = SshTarget::parse(&host.target)?;
+        if address.split_once('-').is_some_and(|(first, last)| {
+            first.parse::<IpAddr>().is_ok() && last.chars().all(|c| c.is_ascii_digit() || c == '.')
+        }) {
+            return Err("Address ranges are not supported. Put each host on its own line".to_owned());
+        }
+        if matches!(port, 2379 | 2380) && !self.is_ssh_port(line)? {
+            host.target = new_host(&address, &user, "22", "")?.target;
+        }
+        let has_name =
+            |other: &NewHost| !host.name.is_empty() && other.name == host.name && other.target != host.target;
+        match self.hosts.iter().find(|(_, other)| has_name(other)) {
+            Some((first, _)) => Err(format!("Line {first} has the same name. To give a login, write user@address")),
+            None => Ok(host),
+        }
+    }
+
+    fn is_ssh_port(&mut self, line: usize) -> Result<bool, String> {
+        let readings = [("ignore", "Ignore the port"), ("ssh", "Use it as the SSH port")];
+        let readings = readings.map(|(value, label)| Reading::new("port", value, label));
+        Ok(self.ask(line, "The port may belong to another service than SSH, such as etcd", readings.into())? == "ssh")
     }
 
     fn read_lines(&mut self, text: &str, mut inventory: Inventory) {

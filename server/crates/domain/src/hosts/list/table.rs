@@ -16,7 +16,8 @@ const HEADER_SEARCH_ROWS: usize = 10;
 /// These columns hold the host name if the table has an address column, and otherwise the address.
 const HOST_TITLES: &[&str] = &["fqdn", "dnsname", "hostname", "host", "server", "node", "machine"];
 const NAME_TITLES: &[&str] = &["name", "alias", "servername", "nodename", "instancename"];
-const USER_TITLES: &[&str] = &["sshuser", "ansibleuser", "login", "user", "username"];
+const USER_TITLES: &[&str] =
+    &["sshuser", "sshusername", "sshlogin", "ansibleuser", "login", "loginname", "loginuser", "user", "username"];
 const PORT_TITLES: &[&str] = &["sshport", "ansibleport", "port"];
 const LABEL_TITLES: &[&str] = &["labels"];
 
@@ -142,14 +143,13 @@ impl Table {
             indexes.first().copied()
         };
         let mut columns = Columns::find(titles, address).unwrap_or(self.columns);
-        if columns.port.is_some_and(|index| self.column(index).any(|port| matches!(port, "2379" | "2380"))) {
-            let readings = [("ignore", "Ignore the port column"), ("ssh", "Use it as the SSH port")];
-            let readings = readings.map(|(value, label)| Reading::new("port_column", value, label));
-            if list.ask(*line, "The port column may hold etcd's port instead of the SSH port", readings.into())?
-                != "ssh"
-            {
-                columns.port = None;
-            }
+        // Unusual SSH ports mostly resemble the default.
+        let is_doubtful = |index: usize| {
+            normalize(&titles[index]) == "port"
+                && self.column(index).any(|port| port.parse::<u16>().is_ok() && !port.contains("22"))
+        };
+        if columns.port.is_some_and(is_doubtful) && !list.is_ssh_port(*line)? {
+            columns.port = None;
         }
         Ok(columns)
     }

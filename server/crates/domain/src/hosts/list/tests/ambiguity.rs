@@ -26,7 +26,22 @@ fn ambiguous_columns_raise_a_question() {
     let both = ["root@192.0.2.1:22 db1", "root@10.0.0.1:22 db1"];
     assert_eq!(readings("name,public ip,private ip\ndb1,192.0.2.1,10.0.0.1"), both);
     assert_eq!(readings("hostname,backup ip\ndb1,10.0.0.9"), ["root@10.0.0.9:22 db1", "root@db1:22"]);
-    assert_eq!(readings("ip,port\n10.0.0.1,2379"), ["root@10.0.0.1:22", "root@10.0.0.1:2379"]);
+}
+
+#[test]
+fn port_that_may_belong_to_another_service_raises_a_question() {
+    for text in ["ip,port\n10.0.0.1,2379", "10.0.0.1:2379"] {
+        assert_eq!(readings(text), ["root@10.0.0.1:22", "root@10.0.0.1:2379"]);
+    }
+    assert_eq!(readings("ip,service,port\n10.0.0.1,pg,5432"), ["root@10.0.0.1:22", "root@10.0.0.1:5432"]);
+    assert_eq!(hosts("ip,Login Name,ssh port\n10.0.0.1,ops,5432"), ["ops@10.0.0.1:5432"]);
+}
+
+#[test]
+fn address_range_and_repeated_name_are_errors() {
+    for (text, cause) in [("10.0.0.1-4", "ranges"), ("10.0.0.1 ops\n10.0.0.2 ops", "Line 1 has the same name")] {
+        assert!(HostList::parse(text).errors[0].1.contains(cause), "{text}");
+    }
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn reads_tables_from_spreadsheets_markdown_and_command_output() {
         assert_eq!(hosts(text), EXPECTED_HOSTS, "{text}");
     }
     assert_eq!(hosts("Hostname\ndb1\ndb2"), ["root@db1:22", "root@db2:22"]);
-    assert_eq!(hosts("ip,port,labels\nfd00::1,23,\"b=2, a=1\""), ["root@fd00::1:23  a=1 b=2"]);
+    assert_eq!(hosts("ip,port,labels\nfd00::1,2223,\"b=2, a=1\""), ["root@fd00::1:2223  a=1 b=2"]);
 }
 
 #[test]
