@@ -81,8 +81,12 @@ objects! {
 
 impl Object {
     /// Fills in the `fields` that an API request omits.
-    pub(crate) fn complete(&self, request: Value, mut fields: Value) -> Value {
+    pub(crate) fn complete(&self, mut request: Value, mut fields: Value) -> Value {
         match self {
+            Self::EtcdUser(..) if request.get("roles").is_some_and(Value::is_null) => {
+                request["roles"] = json!([]);
+                return request;
+            }
             // These are uploads, or their services write each field separately and would see a filled-in one as a change.
             Self::Ca(..) | Self::MemberCertificate(..) | Self::Connection(..) | Self::EtcdUser(..) | Self::User(..) => {
                 return request;

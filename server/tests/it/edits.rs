@@ -255,6 +255,9 @@ async fn stale_security_page_edits_no_etcd_user_or_role() {
     assert_eq!(browser.rpc_json("put_etcd_user", add).await["title"], "This user exists");
     assert_eq!(load().await, current);
     assert_eq!(save_role(&current).await, StatusCode::OK);
+
+    api.try_put(&user, json!({"roles": null})).await.assert_success();
+    assert_eq!(api.get(&user).await["roles"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
