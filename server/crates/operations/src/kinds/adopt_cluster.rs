@@ -149,7 +149,7 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
     };
     check(CheckKind::Version.name(), "", verdict, message, "Upgrade etcd before you change the membership");
     if let Some(reason) = &inspection.permission_error {
-        let advice = "Adopt the cluster with a user that has the root role. This user allows monitoring only";
+        let advice = "Adopt the cluster with a user that has the root role. This user allows only monitoring, so every snapshot fails";
         check("rights", "", Verdict::Warn, reason.clone(), advice);
     }
     checks.extend(inspection.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
