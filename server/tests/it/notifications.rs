@@ -1,6 +1,7 @@
 //! Delivery of queued notifications. The tests queue alerts directly, so they need no cluster.
 
 mod failures;
+mod outages;
 mod soak;
 
 use crate::support::{App, open_store};
@@ -38,6 +39,7 @@ fn alert(id: i64, severity: Severity, label: &str) -> Alert {
         started_at: Timestamp(1000),
         resolved_at: None,
         silence: None,
+        cluster_removed: false,
     }
 }
 

@@ -32,7 +32,7 @@ impl Notifications {
         Ok(self.store.channels().await?)
     }
 
-    /// Creates a channel, or updates the channel `id`. Sends nothing, so a destination that is down can be saved.
+    /// Creates a channel, or updates the channel `id`. It only queues alerts, so a destination that is down can be saved.
     pub async fn save_channel(
         &self,
         permit: &Permit<act::ManageNotifications>,
@@ -42,17 +42,27 @@ impl Notifications {
         let now = self.now();
         // Begin the transaction first, so that no other request changes or deletes the channel after it is read.
         let mut tx = self.store.begin().await?;
-        let (id, stored, action) = match id {
+        let (id, before, stored, action) = match id {
             Some(id) => {
-                let (_, stored) = self.channel(&id).await?;
-                (id, Some(stored), "notification_channel.edit")
+                let (channel, stored) = self.channel(&id).await?;
+                (id, Some(channel.settings), Some(stored), "notification_channel.edit")
             }
-            None => (ChannelId::from_random(self.random()), None, "notification_channel.create"),
+            None => (ChannelId::from_random(self.random()), None, None, "notification_channel.create"),
         };
         let (name, kind) = (request.name.trim().to_owned(), request.kind);
         let (settings, secrets) = settings::validate(request, stored)?;
         let secret = (&SecretId::from_random(self.random()), &secrets.encode()?);
         tx.put_channel(&id, &name, kind, &settings, secret, now).await?;
+
+        // Without this, a channel that is added during an outage would only receive its resolution.
+        let silences = self.store.silences(now).await?;
+        for alert in self.store.firing_alerts().await? {
+            let is_new = settings.accepts(&alert) && !before.as_ref().is_some_and(|before| before.accepts(&alert));
+            if is_new && alert.silenced_by(&silences).is_none() {
+                tx.enqueue_notification(&id, &alert, now).await?;
+            }
+        }
+
         let severity = settings.min_severity.map_or("all", |severity| severity.name());
         let labels = if settings.labels.is_empty() { "all".to_owned() } else { settings.labels.join(" ") };
         let detail = format!("{} at {}; severity: {severity}; clusters: {labels}", kind.label(), settings.target);

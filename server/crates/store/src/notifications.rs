@@ -118,14 +118,18 @@ impl Tx {
     pub async fn enqueue_notifications(&mut self, alert: &Alert, now: Timestamp) -> Result<()> {
         for row in self.all(sqlx::query("SELECT id, settings FROM notification_channels"), READ_ACTION).await? {
             if row.json::<ChannelSettings>("settings")?.accepts(alert) {
-                let query = sqlx::query("INSERT INTO notification_queue (channel, alert, at) VALUES (?, ?, ?)")
-                    .bind(row.cell::<String>("id")?)
-                    .bind(cells::json("alert", alert)?)
-                    .bind(now.0);
-                self.execute(query, "queueing a notification").await?;
+                self.enqueue_notification(&row.parsed("id")?, alert, now).await?;
             }
         }
         Ok(())
+    }
+
+    pub async fn enqueue_notification(&mut self, channel: &ChannelId, alert: &Alert, now: Timestamp) -> Result<()> {
+        let query = sqlx::query("INSERT INTO notification_queue (channel, alert, at) VALUES (?, ?, ?)")
+            .bind(channel.as_str())
+            .bind(cells::json("alert", alert)?)
+            .bind(now.0);
+        self.execute(query, "queueing a notification").await.map(drop)
     }
 
     /// Stores the sequence number of each recipient's last finished notification, and removes the notifications that

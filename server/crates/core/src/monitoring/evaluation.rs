@@ -243,11 +243,12 @@ impl Monitoring {
         findings.extend(unprotected.as_ref().and_then(unprotected_console_finding));
         add(None, &defaults, Evaluation { findings, unevaluated_codes: Vec::new() });
 
-        // The alerts of a removed cluster resolve.
+        // The alerts of a removed cluster end, although their problems may continue.
         incidents.retain(|cluster, open| {
             let removed = cluster.is_some() && !is_polled_cluster(cluster);
             if removed {
-                changes.extend(open.advance(&[], &[], &[], now));
+                let ended = open.advance(&[], &[], &[], now);
+                changes.extend(ended.into_iter().map(|alert| Alert { cluster_removed: true, ..alert }));
             }
             !(removed && open.is_empty())
         });

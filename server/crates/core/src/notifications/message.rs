@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 const MAX_CHAT_TEXT_CHARS: usize = 500;
 /// The maximum size of a chat message with several notifications. Discord accepts 2,000 characters.
 const MAX_CHAT_BYTES: usize = 2000;
+const REMOVED_TEXT: &str = "The cluster was removed from the console and is no longer monitored.";
 
 /// One notification. A test message has no alert.
 pub(super) struct Message {
@@ -28,10 +29,14 @@ impl Message {
         alert.finding.hide_keys(|_| false);
         let finding = &alert.finding;
         let (state, text) = match alert.resolved_at {
+            Some(_) if alert.cluster_removed => {
+                ("removed", format!("{REMOVED_TEXT} Last known state: {}", finding.brief()))
+            }
             Some(_) => ("resolved", format!("Firing since {}: {}", alert.started_at.to_utc_text(), finding.brief())),
             None => (finding.severity.name(), finding.brief()),
         };
         let (object, link) = match &alert.cluster {
+            Some(_) if alert.cluster_removed => (alert.cluster_name.as_str(), format!("{public_url}/")),
             Some(id) => (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}")),
             None => ("Quorate", format!("{public_url}/")),
         };
@@ -63,6 +68,7 @@ fn to_single_line(text: &str) -> String {
 pub(super) fn webhook(message: &Message) -> Value {
     let (status, id) = match &message.alert {
         None => ("test", format!("test-{}", message.at.0)),
+        Some(alert) if alert.cluster_removed => ("removed", format!("{}-removed", alert.id)),
         Some(alert) if alert.resolved_at.is_some() => ("resolved", format!("{}-resolved", alert.id)),
         Some(alert) => ("firing", format!("{}-{}", alert.id, alert.finding.severity.name())),
     };
@@ -147,7 +153,8 @@ pub(super) fn alertmanager(messages: &[Message], offset_millis: i64) -> Value {
         labels.extend(builtin.map(|(name, value)| (name.to_owned(), value.to_owned())));
         labels.retain(|_, value| !value.is_empty());
         body["labels"] = json!(labels);
-        body["annotations"] = json!({"summary": finding.alert_title(), "description": finding.evidence});
+        let description = if alert.cluster_removed { &message.text } else { &finding.evidence };
+        body["annotations"] = json!({"summary": finding.alert_title(), "description": description});
         body["startsAt"] = json!(alert.started_at.plus_millis(offset_millis).to_rfc3339());
         if let Some(end) = alert.resolved_at {
             // Alertmanager rejects an end before the start, which would block the queue after a clock correction.
@@ -178,6 +185,7 @@ mod tests {
             started_at,
             resolved_at,
             silence: None,
+            cluster_removed: false,
         };
         Message::new(alert, "https://localhost")
     }

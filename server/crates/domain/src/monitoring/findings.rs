@@ -237,6 +237,10 @@ pub struct Alert {
     /// The silence that covers this firing alert; omitted if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silence: Option<SilenceId>,
+    /// Whether the alert ended because its cluster was removed from the console. Only notifications have this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub cluster_removed: bool,
 }
 
 impl Alert {

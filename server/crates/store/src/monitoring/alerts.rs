@@ -21,6 +21,7 @@ fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
         started_at: row.timestamp("started_at")?,
         resolved_at: row.timestamp_opt("resolved_at")?,
         silence: None,
+        cluster_removed: false,
     })
 }
 

@@ -154,6 +154,7 @@ impl Incident {
                 started_at: now,
                 resolved_at: None,
                 silence: None,
+                cluster_removed: false,
             }),
         }
     }
