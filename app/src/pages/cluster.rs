@@ -365,8 +365,9 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let display_name = name.clone();
     view! {
         <ConfirmDialog open=open title=format!("Remove {name} from the console?") confirm_label="Remove from console" task=task disabled=name_mismatch on_confirm=remove>
-            <p>"The console stops monitoring this cluster and deletes its key access rules. Hosts, members and \
-             data are not changed."</p>
+            <p>"The console stops monitoring this cluster. Hosts, members and data are not changed."</p>
+            <p>"Its CA key and access restrictions stay with its snapshots, and return if you adopt it again. \
+             If it has no snapshot, the CA key is deleted."</p>
             <p>"To confirm, type "<strong>{display_name.clone()}</strong>"."</p>
             <Field label="Name" name="forget_name" value=typed_name/>
         </ConfirmDialog>

@@ -1,8 +1,9 @@
 //! The certificate API against a real etcd that requires client certificates.
 
-use crate::support::{Api, App};
+use crate::support::{Api, App, until};
 use quorate_core::clock::{Clock, SystemClock, TestClock};
-use quorate_domain::Role;
+use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment};
 use quorate_etcd::RawCredentials;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{CALL_TIMEOUT, SecuredEtcd};
@@ -101,6 +102,74 @@ async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
 
     cluster.call_ok(Method::DELETE, "", Value::Null).await;
     assert!(cluster.app.open_store().await.certificates(&cluster.id.parse().unwrap()).await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificate_from_a_shared_ca_needs_an_admin_of_both_clusters() {
+    let (cluster, mut second) = (AdoptedCluster::new().await, SecuredEtcd::start().await);
+    cluster.call_ok(Method::PUT, "/ca", ca_body(cluster.etcd.pki())).await;
+    let token = json!({"name": "own", "role": "admin", "destructive": true, "clusters": [cluster.id]});
+    let token = text(&cluster.api.post("/tokens", token).await["token"]);
+    let path = format!("/clusters/{}/client-certificates", cluster.id);
+    let issue = async || cluster.app.api(&token, Method::POST, &path, json!({"name": "x", "user": "root"})).await;
+    issue().await.assert_success();
+
+    let RawCredentials { ca, certificate, key, .. } = second.credentials();
+    let credentials = json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()});
+    let other = cluster.api.adopt("other", second.process_mut().client_url(), credentials).await;
+    let mut shared = ca_body(cluster.etcd.pki());
+    shared["rotation"] = json!(true);
+    cluster.api.try_put(&format!("/clusters/{other}/ca"), shared).await.assert_success();
+
+    issue().await.assert_status(StatusCode::FORBIDDEN);
+    cluster.call_ok(Method::POST, "/client-certificates", json!({"name": "x"})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ca_key_and_restrictions_return_when_a_removed_cluster_is_adopted_under_another_name() {
+    let mut cluster = AdoptedCluster::new().await;
+    cluster.call_ok(Method::PUT, "/ca", ca_body(cluster.etcd.pki())).await;
+    let snapshot = format!("/snapshots/{}", text(&cluster.call_ok(Method::POST, "/snapshots", json!({})).await["id"]));
+    until("the snapshot is good", async || cluster.api.get(&snapshot).await["state"] == "good").await;
+
+    cluster.app.add_user("viewer", Role::Viewer).await;
+    cluster.app.add_user("operator", Role::Operator).await;
+    let (store, removed) = (cluster.app.open_store().await, cluster.id.parse::<ClusterId>().unwrap());
+    let (viewer, operator) = (cluster.app.user_id("viewer").await, cluster.app.user_id("operator").await);
+    let rule = |id: &ClusterId| KeyRule {
+        cluster: Some(id.clone()),
+        prefix: Key::raw("/app/"),
+        read: true,
+        write: false,
+        delete: false,
+    };
+    let mut tx = store.begin().await.unwrap();
+    tx.set_cluster_roles(&viewer, &[RoleAssignment { cluster: removed.clone(), role: ClusterRole::None }])
+        .await
+        .unwrap();
+    tx.set_key_rules(&operator, &[rule(&removed)]).await.unwrap();
+    tx.commit().await.unwrap();
+
+    cluster.call_ok(Method::DELETE, "", Value::Null).await;
+    store.prune(cluster.app.clock.now()).await.unwrap();
+    let rules = format!("/users/{operator}/key-rules");
+    cluster.api.try_put(&rules, cluster.api.get(&rules).await).await.assert_success();
+
+    let RawCredentials { ca, certificate, key, .. } = cluster.etcd.credentials();
+    let credentials = json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()});
+    cluster.id = cluster.api.adopt("renamed", cluster.etcd.process_mut().client_url(), credentials).await;
+    until("the CA has returned", async || !cluster.call_ok(Method::GET, "/ca", Value::Null).await["current"].is_null())
+        .await;
+    cluster.call_ok(Method::POST, "/client-certificates", json!({"name": "patroni"})).await;
+    assert_eq!(store.key_rules(&operator).await.unwrap(), [rule(&removed), rule(&cluster.id.parse().unwrap())]);
+
+    // The cluster has no keys to compare, so an admin attaches the snapshots.
+    cluster.api.try_put(&format!("{snapshot}/owner"), json!({"cluster": cluster.id})).await.assert_success();
+    let hidden_from = cluster.app.api_as(Role::Viewer, false).await;
+    assert_eq!([hidden_from.get("/clusters").await, hidden_from.get("/snapshots").await], [json!([]), json!([])]);
+
+    store.prune(cluster.app.clock.now()).await.unwrap();
+    assert!(store.certificates(&removed).await.unwrap().is_empty(), "the old copy has no snapshots left");
 }
 
 #[tokio::test(flavor = "multi_thread")]

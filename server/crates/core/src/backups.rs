@@ -18,13 +18,14 @@ use crate::clock::Clock;
 use crate::clusters::Clusters;
 use crate::context::area;
 use crate::hosts::Hosts;
+use crate::pki::Pki;
 use quorate_domain::Timestamp;
 use std::sync::Arc;
 
 area! {
     /// This area has its own clock, which follows the hosts while the console's is wrong. A backup's date is also in
     /// its file name and manifest, where it cannot be corrected later.
-    Backups { audit: Audit, hosts: Hosts, clusters: Clusters, clock: Arc<dyn Clock> }
+    Backups { audit: Audit, hosts: Hosts, clusters: Clusters, pki: Pki, clock: Arc<dyn Clock> }
     state {
         snapshots: snapshots::SnapshotTracker,
         temp_etcds: temporary_etcd::TemporaryEtcdState,

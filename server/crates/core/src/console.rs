@@ -81,7 +81,7 @@ impl Console {
         let clusters = Clusters::new(&context, (&hosts,));
         let history = History::new(&context, (&clusters,));
         let pki = Pki::new(&context, (&auth, &hosts, &clusters));
-        let backups = Backups::new(&context, (&audit, &hosts, &clusters, &clusters.backup_clock()));
+        let backups = Backups::new(&context, (&audit, &hosts, &clusters, &pki, &clusters.backup_clock()));
         let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
         let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys));
         let notifications = Notifications::new(&context, ());

@@ -1,5 +1,6 @@
 //! The CAs and certificates of clusters. A CA's key never leaves the console.
 
+mod inherit;
 mod served;
 mod work;
 

@@ -200,7 +200,7 @@ impl Tx {
             .await
     }
 
-    /// Unregisters a cluster for the operation that locks it. A missing cluster is not an error. Key rules and notes
+    /// Unregisters a cluster for the operation that locks it. A missing cluster is not an error. CAs and notes
     /// are kept, because a rollback may register the cluster again with the same ID.
     pub async fn unregister_cluster(&mut self, id: &ClusterId) -> Result<()> {
         if self.cluster(id).await?.is_none() {
@@ -214,8 +214,8 @@ impl Tx {
         .await
     }
 
-    /// Permanently deletes a cluster with its members, events, notes and key rules. Its operations and audit entries
-    /// are kept, and the hosts are not changed. Fails with `Locked` if the cluster has an unfinished operation.
+    /// Permanently deletes a cluster with its members, events and notes. Its operations, audit entries, snapshots and
+    /// access restrictions are kept, and the hosts are not changed. Fails with `Locked` if the cluster has an unfinished operation.
     pub async fn delete_cluster(&mut self, id: &ClusterId) -> Result<()> {
         let record = self.cluster(id).await?.ok_or_else(|| StoreError::not_found("cluster", id))?;
         if let Some(holder) = self.cluster_lock_holder(Some(id), &record.name).await? {
@@ -223,9 +223,8 @@ impl Tx {
         }
         self.savepoint().await?;
         let result = async {
-            self.delete_key_rules_of(id).await?;
             self.delete_cluster_notes(id).await?;
-            self.delete_certificates(id).await?;
+            self.delete_certificates_of_removed_cluster(id).await?;
             self.delete_open_approvals_of(id).await?;
             let query = sqlx::query("DELETE FROM clusters WHERE id = ?").bind(id.as_str());
             self.execute_expecting_change(query, "removing a cluster", || StoreError::not_found("cluster", id)).await

@@ -159,6 +159,15 @@ impl Tx {
         self.execute(query, "deleting certificates").await.map(drop)
     }
 
+    /// Keeps only the CAs, and only if the cluster has snapshots.
+    pub(crate) async fn delete_certificates_of_removed_cluster(&mut self, cluster: &ClusterId) -> Result<()> {
+        let query = sqlx::query(
+            "DELETE FROM cluster_certificates WHERE cluster = ?1
+                 AND (instr(name, ?2) = 1 OR NOT EXISTS (SELECT 1 FROM snapshots WHERE of_cluster = ?1))",
+        );
+        self.execute(query.bind(cluster.as_str()).bind(MEMBER_PREFIX), "deleting certificates").await.map(drop)
+    }
+
     pub async fn put_client_certificate(
         &mut self,
         cluster: &ClusterId,

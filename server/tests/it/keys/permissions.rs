@@ -79,7 +79,7 @@ async fn key_rule_restricts_its_user_to_a_prefix_and_does_not_affect_other_users
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_rules_are_deleted_with_their_cluster_and_need_a_known_cluster() {
+async fn key_rules_outlive_their_cluster_but_new_rules_need_a_known_cluster() {
     let fixture = ClusterFixture::new(1).await;
     let rule = |cluster: &Value, prefix: &str| json!({"cluster": cluster, "prefix": prefix, "read": true, "write": false, "delete": false});
     let cluster_id = json!(fixture.cluster);
@@ -87,7 +87,8 @@ async fn key_rules_are_deleted_with_their_cluster_and_need_a_known_cluster() {
     fixture.admin.call_ok(Method::PUT, &path, json!([rule(&cluster_id, "/team/"), rule(&Value::Null, "/all/")])).await;
     fixture.admin.call_ok(Method::DELETE, &format!("/clusters/{}", fixture.cluster), Value::Null).await;
     let remaining = json!([rule(&Value::Null, "/all/")]);
-    assert_eq!(fixture.admin.get(&path).await, remaining);
+    assert_eq!(fixture.admin.get(&path).await[0], rule(&cluster_id, "/team/"));
+    fixture.admin.call_ok(Method::PUT, &path, remaining).await;
 
     let rules = json!([rule(&Value::Null, "/all/"), rule(&cluster_id, "/team/"), rule(&cluster_id, "/other/")]);
     let problem =
@@ -95,7 +96,6 @@ async fn key_rules_are_deleted_with_their_cluster_and_need_a_known_cluster() {
     let fields: Vec<_> = problem["fields"].items().map(|field| &field["field"]).collect();
     assert_eq!(fields, ["rules.1.cluster", "rules.2.cluster"], "{problem}");
     assert!(problem["fields"][0]["message"].as_str().is_some_and(|m| m.contains(cluster_id.expect_str())));
-    fixture.admin.call_ok(Method::PUT, &path, remaining).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -114,11 +114,12 @@ impl Keys {
         let account = self.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
         self.auth.check_account_access(permit.actor(), "user.key_rules", &account.name).await?;
         let mut tx = self.store.begin().await?;
-        if let Err(problem) = check_rules(&mut tx, rules).await? {
+        let before = tx.key_rules(user).await?;
+        if let Err(problem) = check_rules(&mut tx, rules, &before).await? {
             tx.rollback().await?;
             return Err(problem.into());
         }
-        if tx.key_rules(user).await? == rules {
+        if before == rules {
             tx.rollback().await?;
             return Ok(());
         }
@@ -137,8 +138,8 @@ impl Keys {
 }
 
 /// Validates rules and reports all errors. Runs in the transaction of the change, so that no cluster can be deleted in
-/// between.
-async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Problem>, CoreError> {
+/// between. Rules for a removed cluster may stay, because they return if it is adopted again.
+async fn check_rules(tx: &mut Tx, rules: &[KeyRule], before: &[KeyRule]) -> Result<Result<(), Problem>, CoreError> {
     if rules.len() > MAX_RULES_PER_USER {
         return Ok(Err(Problem::field("rules", format!("A user can have at most {MAX_RULES_PER_USER} rules"))));
     }
@@ -148,6 +149,7 @@ async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Proble
             errors.push(FieldError { field: format!("rules.{index}.prefix"), message });
         }
         if let Some(cluster) = &rule.cluster
+            && !before.iter().any(|existing| existing.cluster == rule.cluster)
             && tx.cluster(cluster).await?.is_none()
         {
             let message = format!("Cluster {cluster} not found: choose another cluster or remove the rule");

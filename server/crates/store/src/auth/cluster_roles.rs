@@ -93,6 +93,21 @@ impl Tx {
         Ok(())
     }
 
+    /// Copies the restrictions of `from` to a cluster that is already in use. The users who lose rights also lose their
+    /// sessions, because open streams filter by the old rights.
+    pub async fn inherit_restrictions(&mut self, successor: &ClusterId, from: &ClusterId) -> Result<()> {
+        let query = sqlx::query(
+            "UPDATE users SET auth_epoch = auth_epoch + 1
+             WHERE id IN (SELECT c.user FROM cluster_roles c JOIN users u ON u.id = c.user WHERE c.cluster = ?2
+                         AND instr('none viewer operator admin', c.role) < instr('none viewer operator admin', u.role)
+                     EXCEPT SELECT user FROM cluster_roles WHERE cluster = ?1)
+                 OR id IN (SELECT user FROM key_rules WHERE cluster = ?2
+                     EXCEPT SELECT user FROM key_rules WHERE cluster = ?1)",
+        );
+        self.execute(query.bind(successor.as_str().to_owned()).bind(from.as_str().to_owned()), UPDATE_ACTION).await?;
+        self.inherit_roles(successor, from, RoleInheritance::RestrictionsOnly).await
+    }
+
     pub async fn cluster_roles(&mut self, user: &UserId) -> Result<Vec<RoleAssignment>> {
         self.all(select_by_user(user), READ_ACTION).await?.iter().map(role_from_row).collect()
     }

@@ -150,11 +150,12 @@ impl Store {
         })
     }
 
-    /// Deletes the certificates of unregistered clusters. Those of unfinished operations are kept, because the
+    /// Deletes the certificates of unregistered clusters without snapshots. Those of unfinished operations are kept, because the
     /// operation may still register its cluster or restore it in a rollback.
     async fn delete_unused_certificates(&self) -> Result<()> {
         let query = sqlx::query(
             "DELETE FROM cluster_certificates WHERE cluster NOT IN (SELECT id FROM clusters)
+                 AND cluster NOT IN (SELECT of_cluster FROM snapshots WHERE cluster IS NULL AND of_cluster IS NOT NULL)
                  AND NOT EXISTS (SELECT 1 FROM operations o WHERE o.cluster = cluster_certificates.cluster
                      AND o.state NOT IN ('done', 'unwound', 'handed_over'))",
         );

@@ -1,5 +1,5 @@
 //! Users' key rules and clusters' key settings. A user's rules are ordered, and are replaced as a set. They are deleted
-//! with the user, or with the cluster that they name. `quorate_domain::access` evaluates them.
+//! with the user, but outlive their cluster. `quorate_domain::access` evaluates them.
 
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
@@ -75,13 +75,6 @@ impl Tx {
             .bind(rule.delete);
             self.execute(query, UPDATE_ACTION).await?;
         }
-        Ok(())
-    }
-
-    /// Deletes all users' rules for one cluster. Rules that apply to every cluster are kept, in order.
-    pub(crate) async fn delete_key_rules_of(&mut self, cluster: &ClusterId) -> Result<()> {
-        let query = sqlx::query("DELETE FROM key_rules WHERE cluster = ?").bind(cluster.as_str());
-        self.execute(query, UPDATE_ACTION).await?;
         Ok(())
     }
 

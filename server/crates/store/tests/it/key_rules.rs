@@ -26,12 +26,12 @@ async fn key_rules_keep_their_order_and_are_replaced_as_a_set() {
 }
 
 #[tokio::test]
-async fn key_rules_are_deleted_with_their_user_or_cluster() {
+async fn key_rules_outlive_their_cluster_but_not_their_user() {
     let f = Fixture::new().await;
     let anna = user("anna");
     let all = KeyRule { cluster: None, ..key_rule(b"/all/") };
     let other = KeyRule { cluster: Some(cluster_id("other")), ..key_rule(b"/b/") };
-    let rules = [key_rule(b"/a/"), all.clone(), key_rule(b"/c/"), other.clone()];
+    let rules = [key_rule(b"/a/"), all, key_rule(b"/c/"), other];
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -45,13 +45,8 @@ async fn key_rules_are_deleted_with_their_user_or_cluster() {
 
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
-    assert_eq!(
-        tx.key_rules(&anna.id).await.unwrap(),
-        [all.clone(), other.clone()],
-        "rules are deleted in the same transaction"
-    );
     tx.commit().await.unwrap();
-    assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), [all, other]);
+    assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), rules, "the cluster may be adopted again");
 
     f.commit(async |tx| tx.delete_user(&anna.id).await).await;
     assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), []);

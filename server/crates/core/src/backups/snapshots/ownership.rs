@@ -38,7 +38,12 @@ impl Backups {
         for view in views.iter().filter(|view| view.cluster_id_hex.as_ref().is_some_and(|id| unattached.contains(id))) {
             let Some(record) = self.store.cluster(&view.id).await? else { continue };
             for snapshot in self.possible_snapshots_of(&record).await? {
-                if self.has_keys_of(&record.id, &snapshot).await == Some(true) {
+                let has_keys = self.has_keys_of(&record.id, &snapshot).await;
+                // Restrictions grant nothing, so they need no proof.
+                if has_keys != Some(false) {
+                    self.inherit_from_owner_of(&snapshot, &record).await?;
+                }
+                if has_keys == Some(true) {
                     owners.entry(snapshot.id.clone()).or_default().push((snapshot, record.clone()));
                 }
             }
@@ -51,6 +56,24 @@ impl Backups {
             }
         }
         Ok(())
+    }
+
+    /// Gives a cluster the access restrictions and the CAs of the removed cluster that `snapshot` belongs to.
+    async fn inherit_from_owner_of(&self, snapshot: &Snapshot, record: &ClusterRecord) -> Result<(), CoreError> {
+        let Some(predecessor) = &snapshot.roles_of else { return Ok(()) };
+
+        // Inherit only once, so that an admin can lift a restriction.
+        let marker = format!("inherited:{}:{predecessor}", record.id);
+        if self.store.setting::<bool>(&marker).await?.is_none() {
+            let mut tx = self.store.begin().await?;
+            tx.inherit_restrictions(&record.id, predecessor).await?;
+            tx.set_setting(&marker, &true).await?;
+            let detail = format!("from the removed cluster {} ({predecessor})", snapshot.cluster_name);
+            let draft = AuditDraft::by_console("cluster.inherit_restrictions", &record.name).detail(&detail);
+            draft.write(&mut tx, self.now()).await?;
+            tx.commit().await?;
+        }
+        self.pki.inherit_cas(record, predecessor).await
     }
 
     /// The newest snapshot of each unregistered cluster that may be this cluster.
@@ -107,8 +130,9 @@ impl Backups {
         let draft = match cluster {
             Some(cluster) => {
                 permit.ensure_covers(Some(cluster), || CoreError::not_found("cluster", cluster))?;
-                let name = self.clusters.load_cluster_record(cluster).await?.name;
-                AuditDraft::by(permit.actor(), "cluster.attach_snapshots", &name)
+                let record = self.clusters.load_cluster_record(cluster).await?;
+                self.inherit_from_owner_of(&snapshot, &record).await?;
+                AuditDraft::by(permit.actor(), "cluster.attach_snapshots", &record.name)
             }
             None if snapshot.cluster.is_none() => return Ok(snapshot),
             None => AuditDraft::by(permit.actor(), "snapshot.detach", &snapshot.name),
