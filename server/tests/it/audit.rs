@@ -106,7 +106,8 @@ async fn soak_audit_paging_filtering_and_export_agree_on_ten_thousand_rows() {
     let full_export = reader.audit_export("").await;
     assert_eq!(full_export.first().map(|row| row.seq), Some(1));
     assert!(full_export.windows(2).all(|pair| pair[1].seq == pair[0].seq + 1));
-    assert_eq!(full_export.last().expect("rows").action, "audit.export", "the export is audited");
+    assert_eq!(full_export.last().expect("rows").action, "audit.export_start", "the export is audited");
+    assert_eq!(reader.audit_page("limit=1").await.events[0].action, "audit.export", "and so is its outcome");
     assert!(reader.audit_verdict("").await.is_intact());
     reader.call(Method::GET, "/audit/export?format=xml", Value::Null).await.assert_invalid("format");
 }

@@ -4,11 +4,14 @@
 use crate::checksums::{ContentKind, StreamVerifier};
 use crate::error::VaultError;
 use crate::local::LocalDir;
-use crate::vault::Vault;
+use crate::vault::{ByteStream, Vault};
 use crate::writer::{FileSummary, Writer};
-use futures::TryStreamExt;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::ops::Range;
 use std::path::Path;
 use tokio::task::spawn_blocking;
+use tokio_util::task::AbortOnDropHandle;
 
 #[quorate_macros::boxed_futures]
 impl Vault {
@@ -45,5 +48,52 @@ impl Vault {
         let summary = verifier.finish().map_err(|error| error.for_file(name))?;
         summary.verify_sha256(name, sha256)?;
         Ok(FileSummary::new(summary, stored_bytes))
+    }
+
+    /// Reads and decrypts a file. The stream ends with an error if the content does not match `sha256`.
+    pub async fn read_verified(&self, name: &str, sha256: &str) -> Result<ByteStream, VaultError> {
+        let (source, verifier) = (self.read_decrypted(name).await?, StreamVerifier::new(ContentKind::Other));
+        let reader = VerifyingReader { source, verifier, name: name.to_owned(), sha256: sha256.to_owned() };
+        Ok(stream::try_unfold(reader, VerifyingReader::next_chunk).boxed())
+    }
+
+    /// Reads bytes that `sha256` does not cover directly: a range, or an encrypted file. A second read verifies the whole
+    /// file meanwhile, and the stream ends with its error. Without its age identity, a file is not verified.
+    pub async fn read_while_verifying(
+        &self,
+        name: &str,
+        range: Option<Range<u64>>,
+        sha256: &str,
+    ) -> Result<ByteStream, VaultError> {
+        let source = self.read(name, range).await?.stream;
+        let (vault, name, sha256) = (self.clone(), name.to_owned(), sha256.to_owned());
+        let task = AbortOnDropHandle::new(tokio::spawn(async move { vault.verify(&name, &sha256).await }));
+
+        let result = stream::once(async move {
+            match task.await {
+                Ok(Ok(_) | Err(VaultError::NoIdentity { .. } | VaultError::WrongIdentity { .. })) => Ok(Bytes::new()),
+                Ok(Err(error)) => Err(error),
+                Err(error) => Err(VaultError::Source { message: error.to_string() }),
+            }
+        });
+        Ok(source.chain(result).boxed())
+    }
+}
+
+struct VerifyingReader {
+    source: ByteStream,
+    verifier: StreamVerifier,
+    name: String,
+    sha256: String,
+}
+
+impl VerifyingReader {
+    async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>, VaultError> {
+        if let Some(chunk) = self.source.try_next().await? {
+            self.verifier.update(&chunk);
+            return Ok(Some((chunk, self)));
+        }
+        let summary = self.verifier.finish().map_err(|error| error.for_file(&self.name))?;
+        summary.verify_sha256(&self.name, &self.sha256).map(|()| None)
     }
 }

@@ -5,10 +5,13 @@ mod export;
 mod object_names;
 mod ship;
 mod syslog;
+mod transfer;
 mod unauthenticated;
 
 pub use crate::config::audit_sinks::{AuditSink, SyslogServer, SyslogTransport, WebhookUrl};
-pub use export::{AuditExportStream, AuditFormat};
+pub use export::AuditFormat;
+pub use transfer::FileParts;
+pub(crate) use transfer::PartSender;
 
 use crate::actor::Actor;
 use crate::context::{OpenedSnapshots, area};

@@ -13,6 +13,7 @@ mod files;
 mod follow;
 mod history;
 mod leases;
+mod masked;
 mod members;
 mod opened;
 mod preview;

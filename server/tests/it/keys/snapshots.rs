@@ -69,8 +69,17 @@ async fn snapshot_download_has_a_length_and_etag_and_can_resume() {
     let not_modified = fixture.request_snapshot_file(Method::GET, &snapshot, &[("if-none-match", &tag)]).await;
     assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED);
     let audit = fixture.app.audit_log().await;
-    let downloads = audit.iter().filter(|row| row.starts_with("snapshot.download|ok|"));
-    assert_eq!(downloads.count(), 2, "only downloads from offset 0 are audited");
+    let downloads = audit.iter().filter(|row| row.starts_with("snapshot.download_start|ok|"));
+    assert_eq!(downloads.count(), 2, "a resumed download does not start again");
+
+    let mut damaged = contents.to_vec();
+    damaged[500] ^= 1;
+    std::fs::write(fixture.app.data_dir().join("vault").join(name), damaged).unwrap();
+    let request =
+        fixture.request(Role::Admin, Method::GET, &format!("/snapshots/{}/file", snapshot["id"].expect_str()));
+    let download = async { request.send().await?.error_for_status()?.bytes().await };
+    assert!(download.await.is_err());
+    assert!(fixture.app.audit_log().await.iter().any(|row| row.starts_with("snapshot.download|failed|")));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Exports the audit log as a file. The file contains the matching records, oldest first, up to and including the
-//! record of the export itself, redacted for the reader. CSV cells are escaped so that they are never formulas.
+//! record of the export's start, redacted for the reader. CSV cells are escaped so that they are never formulas.
 
-use crate::audit::{Audit, AuditDraft};
+use crate::audit::{Audit, AuditDraft, FileParts, PartSender};
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use quorate_domain::audit::{AuditEvent, AuditFilter};
@@ -9,11 +9,8 @@ use quorate_store::{AuditRedaction, Store};
 use std::borrow::Cow;
 use std::io;
 use std::str::FromStr;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 const ROWS_PER_CHUNK: u32 = 1000;
-const BUFFERED_CHUNKS: usize = 2;
 const CSV_HEADER: [&str; 9] = ["seq", "at", "actor", "source", "action", "object", "outcome", "detail", "hash"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +49,6 @@ impl FromStr for AuditFormat {
     }
 }
 
-/// The chunks of an export, in order. After an error, the file is incomplete.
-pub type AuditExportStream = ReceiverStream<io::Result<Vec<u8>>>;
-
 #[quorate_macros::boxed_futures]
 impl Audit {
     /// Starts an export of the records that match `filter`. Chunks are generated as the stream is read.
@@ -63,21 +57,19 @@ impl Audit {
         permit: &Permit<act::ViewAudit>,
         filter: &AuditFilter,
         format: AuditFormat,
-    ) -> Result<AuditExportStream, CoreError> {
+    ) -> Result<FileParts, CoreError> {
         let filter_text = filter.describe();
         let detail = if filter_text.is_empty() { "all records" } else { filter_text.as_str() };
-        self.record(AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(detail)).await?;
+        let draft = AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(detail);
+        self.record_transfer_start(&draft).await?;
         let last_seq = self.store.audit_head().await?.map_or(0, |(seq, _)| seq);
-        let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
         let (store, filter, redaction) = (self.store.clone(), filter.clone(), super::redaction_for(permit.actor()));
-        tokio::spawn(async move {
-            if let Err(error) = write_chunks(&store, &filter, redaction.as_ref(), last_seq, format, &sender).await {
+        Ok(self.generate_file(draft, move |sender| async move {
+            write_chunks(&store, &filter, redaction.as_ref(), last_seq, format, &sender).await.map_err(|error| {
                 tracing::warn!(error = chain(&error), "audit log export failed");
-                // Ignore a send error: the client may have disconnected.
-                let _ = sender.send(Err(io::Error::other("cannot read the rest of the audit log"))).await;
-            }
-        });
-        Ok(ReceiverStream::new(receiver))
+                io::Error::other("cannot read the rest of the audit log")
+            })
+        }))
     }
 }
 
@@ -87,7 +79,7 @@ async fn write_chunks(
     redaction: Option<&AuditRedaction>,
     last_seq: i64,
     format: AuditFormat,
-    sender: &mpsc::Sender<io::Result<Vec<u8>>>,
+    sender: &PartSender,
 ) -> Result<(), CoreError> {
     let write_error = |error: io::Error| CoreError::internal_with_source("cannot write the audit log export", error);
     let mut after = 0;
@@ -101,7 +93,7 @@ async fn write_chunks(
         chunk.extend(encode_rows(&rows, format).map_err(write_error)?);
         let has_more = rows.len() == ROWS_PER_CHUNK as usize;
         after = rows.last().map_or(after, |row| row.seq);
-        if sender.send(Ok(std::mem::take(&mut chunk))).await.is_err() || !has_more {
+        if sender.send(std::mem::take(&mut chunk)).await.is_err() || !has_more {
             return Ok(());
         }
     }

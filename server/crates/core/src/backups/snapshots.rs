@@ -13,6 +13,7 @@ mod hung_storage;
 mod member;
 mod ownership;
 mod readers;
+mod reread;
 mod reverify;
 mod revision_samples;
 mod safety;

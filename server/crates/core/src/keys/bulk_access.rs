@@ -105,11 +105,18 @@ impl Keys {
     /// Rejects copying masked values to an unmasked prefix, where reading them would not be audited.
     async fn check_copy_keeps_values_masked(&self, params: &CopyKeysParams) -> Result<(), CoreError> {
         let (from, to) = (self.load_key_settings(&params.from).await?, self.load_key_settings(&params.cluster).await?);
-        let exposed = from.prefixes_unmasked_by_copy(&params.prefix, params.destination_prefix(), &to);
-        let ranges: Vec<_> =
-            exposed.into_iter().map(|key| (key.0.clone(), key.prefix_end().map(|end| end.0))).collect();
+        let (prefix, to_prefix) = (&params.prefix, params.destination_prefix());
+        if from.masked.is_empty() || (prefix == to_prefix && from.masked == to.masked) {
+            return Ok(());
+        }
+        let is_exposed = |key: &[u8]| {
+            from.masks(key)
+                && !to.masks(&[to_prefix.as_bytes(), key.get(prefix.0.len()..).unwrap_or_default()].concat())
+        };
+        let range = (prefix.0.clone(), prefix.prefix_end().map(|end| end.0));
         // Count at the revision that is copied, which still has keys that were deleted later.
-        if self.count_keys(&params.from, &ranges, params.revision.unwrap_or_default().0).await? > 0 {
+        let revision = params.revision.map(|revision| revision.0);
+        if self.count_matching_keys(&params.from, vec![range], revision, &is_exposed).await? > 0 {
             let message = "The source has masked values that would not be masked at the destination: choose a masked \
              destination prefix";
             return Err(Problem::field("to_prefix", message).into());

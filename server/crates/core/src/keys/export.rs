@@ -1,11 +1,11 @@
 //! Exports keys as files, in the formats of `quorate_keys::files`.
 //!
 //! An export is read at a single revision, which the response reports. The caller must choose whether to include masked
-//! keys. The audit record is committed before the first byte is sent.
+//! keys. An export that cannot be completed ends with an error.
 
 use super::browse::ranges_outside;
 use super::client::etcd_error_to_problem;
-use crate::audit::AuditDraft;
+use crate::audit::{AuditDraft, FileParts, PartSender};
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
@@ -17,12 +17,8 @@ use quorate_keys::files::{EtcdctlHeader, ExportError, FileFormat, KeyFileWriter,
 use quorate_keys::{KeyRange, RangeReader, VisibleKeys};
 use std::io;
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// How many parts are buffered ahead of the consumer. Each part is about one page from etcd.
-const BUFFERED_PARTS: usize = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportQuery {
@@ -41,8 +37,7 @@ pub struct Export {
     pub keys: JsonU64,
     /// The number of keys that were omitted because their values are masked.
     pub omitted: JsonU64,
-    /// The file's content, in order. After an error, the file is incomplete.
-    pub parts: ReceiverStream<io::Result<Vec<u8>>>,
+    pub parts: FileParts,
 }
 
 #[quorate_macros::boxed_futures]
@@ -55,12 +50,12 @@ impl Keys {
         query: &ExportQuery,
     ) -> Result<Export, CoreError> {
         let cluster = permitted_cluster(permit, &query.prefix)?;
-        let masked = self.load_key_settings(cluster).await?.masked;
+        let settings = self.load_key_settings(cluster).await?;
         let mut readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
         if query.exact {
             readable = readable.intersect(&VisibleKeys::from_ranges([(query.prefix.0.clone(), RangeEnd::Single)]));
         }
-        let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&masked)));
+        let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&settings.masked)));
         let reveal = query.reveal == Some(true);
         let exported = if reveal { &readable } else { &unmasked };
         let prefix = query.prefix.as_bytes();
@@ -70,7 +65,14 @@ impl Keys {
             self.read_with_failover(cluster, async |client| reader.fetch_page(&client, REQUEST_TIMEOUT).await).await?;
         reader.advance(&first_page);
         let revision = reader.revision();
-        let keys = self.count_keys(cluster, &ranges, revision).await?;
+        let hides_secrets = !reveal && settings.masks_secrets();
+        let is_hidden = move |key: &[u8]| hides_secrets && settings.masks(key);
+        let hidden = if reader.is_done() || !hides_secrets {
+            first_page.pairs.iter().filter(|pair| is_hidden(&pair.key)).count() as u64
+        } else {
+            self.count_matching_keys(cluster, ranges.clone(), Some(revision), &is_hidden).await?
+        };
+        let keys = self.count_keys(cluster, &ranges, revision).await? - hidden;
         let readable_keys = self.count_keys(cluster, &readable.ranges_under(prefix), revision).await?;
         let omitted = readable_keys.saturating_sub(keys);
         ensure_omission_was_chosen(query.reveal, omitted)?;
@@ -80,53 +82,58 @@ impl Keys {
         let masked_note = if reveal && exported != &unmasked { ", with masked values" } else { "" };
         let key_count = plural::pluralize(keys, "key");
         let detail = format!("{key_count} at revision {revision}, {}{masked_note}", query.format.as_str());
-        self.audit.record(draft.detail(&detail)).await?;
-        let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
-        let (service, source_cluster, format) = (self.clone(), cluster.clone(), query.format);
-        let stop = self.stop.clone();
-        tokio::spawn(stop.run_until_cancelled_owned(async move {
-            if let Err(error) = service.write_parts(&source_cluster, format, header, (reader, first_page), &parts).await
-            {
-                // Sending fails only if the consumer has disconnected, which needs no handling.
-                let _ = parts.send(Err(error)).await;
-            }
-        }));
-        Ok(Export {
-            revision: JsonU64(revision),
-            keys: JsonU64(keys),
-            omitted: JsonU64(omitted),
-            parts: ReceiverStream::new(receiver),
-        })
+        let draft = draft.detail(&detail);
+        self.audit.record_transfer_start(&draft).await?;
+
+        let (service, cluster, format) = (self.clone(), cluster.clone(), query.format);
+        let parts = self.audit.generate_file(draft, move |parts| async move {
+            let writer = KeyFileWriter::new(Vec::new(), format, header).map_err(into_io_error)?.with_total(keys);
+            service.write_parts(&cluster, writer, keys, (reader, first_page), &is_hidden, &parts).await
+        });
+        Ok(Export { revision: JsonU64(revision), keys: JsonU64(keys), omitted: JsonU64(omitted), parts })
     }
 
+    /// Writes the `keys` keys of the reader's revision. After a compaction, it reads the latest revision instead, and
+    /// skips what was written since. The file is then still exact if no key is missing.
     async fn write_parts(
         &self,
         cluster: &ClusterId,
-        format: FileFormat,
-        header: EtcdctlHeader,
-        (mut reader, first_page): (RangeReader, RangeReply),
-        parts: &mpsc::Sender<io::Result<Vec<u8>>>,
+        mut writer: KeyFileWriter<Vec<u8>>,
+        keys: u64,
+        (mut reader, mut page): (RangeReader, RangeReply),
+        is_hidden: &(dyn Fn(&[u8]) -> bool + Sync),
+        parts: &PartSender,
     ) -> io::Result<()> {
-        let mut writer = KeyFileWriter::new(Vec::new(), format, header).map_err(into_io_error)?;
-        let mut page = first_page;
+        let revision = reader.revision();
         loop {
+            page.pairs.retain(|pair| pair.mod_revision.cast_unsigned() <= revision && !is_hidden(&pair.key));
             for pair in page.pairs {
                 writer.write_record(&KeyRecord::from(pair)).map_err(into_io_error)?;
             }
-            if parts.send(Ok(std::mem::take(writer.output_mut()))).await.is_err() {
-                return Ok(());
-            }
+            parts.send(std::mem::take(writer.output_mut())).await?;
             if reader.is_done() {
-                let trailer = writer.finish().map_err(into_io_error)?;
-                let _ = parts.send(Ok(trailer)).await;
-                return Ok(());
+                break;
             }
-            let result = self
-                .read_with_failover(cluster, async |client| reader.fetch_page(&client, REQUEST_TIMEOUT).await)
-                .await;
-            page = result.map_err(io::Error::other)?;
+
+            page = loop {
+                let request = async |client| reader.fetch_page(&client, REQUEST_TIMEOUT).await;
+                let result = self.try_read_with_failover(cluster, request).await;
+                match result {
+                    Err(error) if error.is_compacted() => reader.switch_to_latest(),
+                    result => break result.map_err(|error| io::Error::other(CoreError::from(error)))?,
+                }
+            };
             reader.advance(&page);
         }
+
+        if writer.records_written() != keys {
+            let changed = plural::pluralize(keys.abs_diff(writer.records_written()), "key");
+            return Err(io::Error::other(format!(
+                "revision {revision} was compacted during the export, and {changed} had changed; export again, or \
+                 export from an opened snapshot"
+            )));
+        }
+        parts.send(writer.finish().map_err(into_io_error)?).await
     }
 
     pub(super) async fn count_keys(

@@ -6,7 +6,7 @@
 
 use super::export::ensure_omission_was_chosen;
 use super::rules::may_access_key;
-use crate::audit::AuditDraft;
+use crate::audit::{AuditDraft, FileParts, PartSender};
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
@@ -14,24 +14,20 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{KeyFile, KeySettings};
 use quorate_domain::plural::pluralize;
 use quorate_domain::{Action, ClusterId, KeyFileId, Problem, ProblemKind};
-use quorate_keys::bulk::{self, NdjsonPartWriter};
-use quorate_keys::files::KeyRecord;
+use quorate_keys::bulk;
+use quorate_keys::files::{EtcdctlHeader, FileFormat, KeyFileWriter, KeyRecord};
 use quorate_store::{StoredKeyFile, Tx};
 use secrecy::ExposeSecret;
 use std::io;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
 const MAX_LISTED_FILES: u32 = 200;
-const BUFFERED_PARTS: usize = 2;
 
 pub struct KeyFileDownload {
     pub file: KeyFile,
     pub keys: JsonU64,
     /// The number of keys that were omitted because they are masked or the user may not read them.
     pub omitted: JsonU64,
-    /// The file's content, in order. After an error, the file is incomplete.
-    pub parts: ReceiverStream<io::Result<Vec<u8>>>,
+    pub parts: FileParts,
 }
 
 struct RecordFilter {
@@ -87,44 +83,34 @@ impl Keys {
         let name = self.clusters.load_cluster_record(cluster).await?.name;
         let masked_note = if filter.reveal && masked_keys > 0 { ", with masked values" } else { "" };
         let draft = AuditDraft::by(permit.actor(), "key.download", &name);
-        self.audit.record(draft.detail(&format!("{id}: {}{masked_note}", pluralize(keys, "key")))).await?;
-        let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
-        let (service, file, number) = (self.clone(), id.clone(), stored.parts);
-        let stop = self.stop.clone();
-        tokio::spawn(stop.run_until_cancelled_owned(async move {
-            if let Err(error) = service.send_parts(&file, number, &filter, &parts).await {
-                // Sending fails only if the consumer has disconnected, which needs no handling.
-                let _ = parts.send(Err(error)).await;
-            }
-        }));
+        let draft = draft.detail(&format!("{id}: {}{masked_note}", pluralize(keys, "key")));
+        self.audit.record_transfer_start(&draft).await?;
+
+        let (service, file, count) = (self.clone(), id.clone(), stored.parts);
+        let write =
+            move |parts: PartSender| async move { service.send_parts(&file, count, keys, &filter, &parts).await };
+        let parts = self.audit.generate_file(draft, write);
         let omitted = JsonU64(stored.file.keys.0.saturating_sub(keys));
-        Ok(KeyFileDownload { file: stored.file, keys: JsonU64(keys), omitted, parts: ReceiverStream::new(receiver) })
+        Ok(KeyFileDownload { file: stored.file, keys: JsonU64(keys), omitted, parts })
     }
 
     async fn send_parts(
         &self,
         id: &KeyFileId,
         count: u32,
+        keys: u64,
         filter: &RecordFilter,
-        parts: &mpsc::Sender<io::Result<Vec<u8>>>,
+        parts: &PartSender,
     ) -> io::Result<()> {
+        let writer = KeyFileWriter::new(Vec::new(), FileFormat::Ndjson, EtcdctlHeader::default());
+        let mut writer = writer.map_err(io::Error::other)?.with_total(keys);
         for number in 0..count {
             let records = self.read_key_file_part(id, number).await.map_err(io::Error::other)?;
-            let mut writer = NdjsonPartWriter::new().map_err(io::Error::other)?;
             // Line numbers refer to the uploaded file and are meaningless in the download.
             for record in records.into_iter().filter(|record| filter.includes(record)) {
-                let full_part = writer.write_record(&KeyRecord { line: None, ..record }).map_err(io::Error::other)?;
-                if let Some(part) = full_part
-                    && parts.send(Ok(part.into_bytes())).await.is_err()
-                {
-                    return Ok(());
-                }
+                writer.write_record(&KeyRecord { line: None, ..record }).map_err(io::Error::other)?;
             }
-            if let Some(part) = writer.take_last_part()
-                && parts.send(Ok(part.into_bytes())).await.is_err()
-            {
-                return Ok(());
-            }
+            parts.send(std::mem::take(writer.output_mut())).await?;
         }
         Ok(())
     }

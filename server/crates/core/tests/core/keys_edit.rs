@@ -87,7 +87,8 @@ async fn audit_records_identify_a_key_by_cluster_and_name_or_by_hash_if_hashing_
         let query = value_query(secret, true);
         fixture.console.keys.value(&fixture.key_permit(secret).await, &query).await.unwrap();
         let query = export_query(secret, FileFormat::Ndjson);
-        fixture.console.keys.export_keys(&fixture.key_permit(secret).await, &query).await.unwrap();
+        let export = fixture.console.keys.export_keys(&fixture.key_permit(secret).await, &query).await.unwrap();
+        futures::TryStreamExt::try_concat(export.parts).await.unwrap();
         let scope = Scope::Keys(fixture.id.clone(), secret.into());
         fixture.console.auth.permit::<act::ReadValues>(&viewer, scope).await.unwrap_err();
         fixture.audit_log().await.split_off(before)
@@ -97,7 +98,7 @@ async fn audit_records_identify_a_key_by_cluster_and_name_or_by_hash_if_hashing_
         rows.iter().map(|row| (part(row, 0), part(row, 2))).collect()
     };
     let expected = |object: &str| {
-        ["key.put", "key.put", "key.reveal", "key.export", "permit.read_values"]
+        ["key.put", "key.put", "key.reveal", "key.export_start", "key.export", "permit.read_values"]
             .map(|action| (action.to_owned(), object.to_owned()))
     };
     assert_eq!(objects(&run_all_actions().await), expected("orders /registry/secrets/a"));

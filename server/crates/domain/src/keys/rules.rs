@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub const MAX_RULES_PER_USER: usize = 100;
 pub const MAX_MASKED_PREFIXES: usize = 100;
 pub const MAX_UNDO_HOURS: u32 = 720;
+/// Kubernetes stores its Secrets here, with the default `--etcd-prefix`.
+const SECRETS_PREFIX: &str = "/registry/secrets/";
 
 /// A user's permissions for keys under a prefix. If any rule applies to a cluster, the rules replace the role's key
 /// permissions in that cluster. Key names under the prefix are always visible.
@@ -85,7 +87,8 @@ pub(crate) fn allows_any_key(role: Role, rules: &[KeyRule], action: Action, clus
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct KeySettings {
-    /// Prefixes whose values are masked. Revealing a value is recorded in the audit log.
+    /// Prefixes whose values are masked. Revealing a value is recorded in the audit log. The entry `/registry/secrets/`
+    /// also masks Kubernetes Secrets under any other `--etcd-prefix`.
     pub masked: Vec<Key>,
     /// Record key hashes instead of key names in the audit log.
     pub hash_in_audit: bool,
@@ -95,27 +98,30 @@ pub struct KeySettings {
 
 impl Default for KeySettings {
     fn default() -> Self {
-        // Kubernetes stores its secrets here, with the default `--etcd-prefix`.
-        Self { masked: vec![Key::raw("/registry/secrets/")], hash_in_audit: false, undo_hours: 72 }
+        Self { masked: vec![Key::raw(SECRETS_PREFIX)], hash_in_audit: false, undo_hours: 72 }
     }
+}
+
+/// Whether `key` ends in `/secrets/<namespace>/<name>`, with names that Kubernetes allows.
+fn is_secret(key: &[u8]) -> bool {
+    let is_name =
+        |name: &[u8]| !name.is_empty() && name.iter().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'));
+    let mut segments = key.rsplit(|byte| *byte == b'/');
+    segments.next().is_some_and(is_name)
+        && segments.next().is_some_and(is_name)
+        && segments.next().is_some_and(|resource| resource == b"secrets")
+        && segments.next().is_some()
 }
 
 impl KeySettings {
     /// Whether the value of `key` is masked.
     pub fn masks(&self, key: &[u8]) -> bool {
-        self.masked.iter().any(|prefix| prefix.is_prefix_of(key))
+        self.masked.iter().any(|prefix| prefix.is_prefix_of(key)) || (self.masks_secrets() && is_secret(key))
     }
 
-    /// Returns the masked prefixes under `prefix` that would no longer be masked if their keys were copied to `to` in a
-    /// cluster with the settings `destination`.
-    pub fn prefixes_unmasked_by_copy(&self, prefix: &Key, to: &Key, destination: &Self) -> Vec<Key> {
-        let unmasked = |masked: &Key| match masked.as_bytes().strip_prefix(prefix.as_bytes()) {
-            Some(rest) => (!destination.masks(&[to.as_bytes(), rest].concat())).then(|| masked.clone()),
-            None => {
-                (masked.is_prefix_of(prefix.as_bytes()) && !destination.masks(to.as_bytes())).then(|| prefix.clone())
-            }
-        };
-        self.masked.iter().filter_map(unmasked).collect()
+    /// Whether Kubernetes Secrets are masked under any `--etcd-prefix`. The default entry stands for all of them.
+    pub fn masks_secrets(&self) -> bool {
+        self.masked.iter().any(|prefix| prefix.as_bytes() == SECRETS_PREFIX.as_bytes())
     }
 
     /// Returns the first invalid field and its error message.
@@ -171,18 +177,12 @@ mod tests {
     fn kubernetes_secrets_are_masked_by_default() {
         let settings = KeySettings::default();
         assert!(settings.masks(b"/registry/secrets/default/token") && !settings.masks(b"/registry/pods/x"));
-        let unmasks = |from: &str, to: &str| {
-            !settings.prefixes_unmasked_by_copy(&Key::raw(from), &Key::raw(to), &settings).is_empty()
-        };
-        for (from, to) in
-            [("/registry/secrets/", "/x/"), ("/registry/secrets/a/", "/x/"), ("/registry/", "/x/"), ("", "x")]
-        {
-            assert!(unmasks(from, to), "{from} to {to}");
+        for key in ["/kubernetes.io/secrets/kube-system/sh.helm.v1", "/k8s/prod/secrets/shop/db", "/secrets/shop/db"] {
+            assert!(settings.masks(key.as_bytes()), "{key}");
+            assert!(!KeySettings { masked: Vec::new(), ..settings.clone() }.masks(key.as_bytes()), "{key}");
         }
-        for (from, to) in
-            [("/registry/secrets/a/", "/registry/secrets/b/"), ("/registry/", "/registry/"), ("/app/", "/x/")]
-        {
-            assert!(!unmasks(from, to), "{from} to {to}");
+        for key in ["/app/secrets/db", "/registry/pods/secrets/web", "/app/secrets/Prod/db", "/app/secrets/a/"] {
+            assert!(!settings.masks(key.as_bytes()), "{key}");
         }
         assert_eq!(settings.validation_error(), None);
         let short = KeySettings { undo_hours: 0, ..KeySettings::default() };

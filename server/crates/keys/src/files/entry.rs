@@ -13,6 +13,9 @@ use std::borrow::Cow;
 #[serde(deny_unknown_fields)]
 pub(super) struct RecordEntry<'a> {
     key: Cow<'a, str>,
+    /// The number of records in the file; only in the first record of an export.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) total_keys: Option<JsonU64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value: Option<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,6 +39,7 @@ impl<'a> RecordEntry<'a> {
         let number = |value: Option<JsonU64>| value.map(|value| Cow::Owned(value.to_string()));
         Self {
             key: Cow::Owned(record.key.to_string()),
+            total_keys: None,
             value: text.map(Cow::Borrowed),
             value_base64: text.is_none().then(|| Cow::Owned(STANDARD.encode(&record.value))),
             lease: record.lease.map(|lease| Cow::Owned(lease.to_string())),

@@ -9,8 +9,8 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportSwitch, Key, ParseWarningKind};
 
 pub(super) const INVALID_RECORD_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
-const FIELD_NAMES: [&str; 8] =
-    ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line"];
+const FIELD_NAMES: [&str; 9] =
+    ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line", "total_keys"];
 
 /// The program whose conventions a record follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,11 @@ impl RecordFields {
             self.known[0] = self.name.take();
         }
         let has_unknown_field = self.has_unknown_field || self.name.is_some();
+        let [.., total] = &mut self.known;
+        let total = number("total_keys", total.take(), |text| text.parse().ok());
+        // Exports can be concatenated.
+        let total = total.map_err(|reason| sink.invalid(line, &reason))?.unwrap_or_default();
+        sink.announced_records = sink.announced_records.saturating_add(total);
         let mut record = self.record(dialect).map_err(|reason| sink.invalid(line, &reason))?;
         if dialect == RecordDialect::Quorate {
             if has_unknown_field {
@@ -61,7 +66,7 @@ impl RecordFields {
         if self.has_duplicate_field {
             return Err("the record has the same field twice.".into());
         }
-        let [key, value, value_base64, lease, create_revision, mod_revision, version, _] = self.known;
+        let [key, value, value_base64, lease, create_revision, mod_revision, version, ..] = self.known;
         let key = key.ok_or(INVALID_RECORD_ERROR)?;
         let base64 = |part: &str, encoded: Vec<u8>| {
             STANDARD.decode(encoded).map_err(|_| format!("the {part} is not valid base64."))

@@ -71,6 +71,7 @@ fn parse(
         report,
         switches: options.switches,
         records: 0,
+        announced_records: 0,
         bytes_left: MAX_FILE_BYTES,
         all_values_empty: true,
         may_be_base64: options.decode.is_none() && !matches!(format, ImportFormat::Etcdctl | ImportFormat::Consul),
@@ -98,6 +99,8 @@ pub(super) struct RecordSink<'a> {
     pub format_is_stated: bool,
     switches: BTreeMap<ImportSwitch, bool>,
     records: u64,
+    /// The number of records that an export says it has.
+    pub announced_records: u64,
     pub bytes_left: u64,
     all_values_empty: bool,
     may_be_base64: bool,
@@ -181,6 +184,12 @@ impl RecordSink<'_> {
     }
 
     fn finish(self) -> Result<ParseReport, ImportError> {
+        if self.records < self.announced_records {
+            let (records, total) = (self.records, self.announced_records);
+            let cause =
+                format!("The file has only {records} of the {total} exported keys. It was truncated or edited.");
+            self.ask(ImportSwitch::Partial, None, &cause)?;
+        }
         if self.records > 0 && self.may_be_base64 {
             let readings = [(ImportDecoding::Base64, "Decode them"), (ImportDecoding::None, "Import them as they are")];
             return Err(ImportError::file("All keys and values look like base64.")

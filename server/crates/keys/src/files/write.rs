@@ -2,6 +2,7 @@
 
 use super::entry::{EtcdctlKv, RecordEntry};
 use super::{FileFormat, KeyRecord};
+use quorate_domain::json_u64::JsonU64;
 use serde::Serialize;
 use std::io::{self, Write};
 
@@ -23,6 +24,7 @@ pub struct KeyFileWriter<W> {
     out: W,
     format: FileFormat,
     written: u64,
+    total_keys: Option<JsonU64>,
 }
 
 impl<W: Write> KeyFileWriter<W> {
@@ -32,7 +34,14 @@ impl<W: Write> KeyFileWriter<W> {
             let header = serde_json::to_string(&header).map_err(io::Error::from)?;
             write!(out, "{{\"header\":{header},\"kvs\":[")?;
         }
-        Ok(Self { out, format, written: 0 })
+        Ok(Self { out, format, written: 0, total_keys: None })
+    }
+
+    /// Announces the number of records in the first one. NDJSON and YAML have no closing bracket, so an import needs the
+    /// number to recognize a truncated file.
+    #[must_use]
+    pub fn with_total(self, keys: u64) -> Self {
+        Self { total_keys: (keys > 1).then_some(JsonU64(keys)), ..self }
     }
 
     /// Returns the output, so that a streaming caller can take the bytes written so far.
@@ -54,15 +63,18 @@ impl<W: Write> KeyFileWriter<W> {
         self.out.write_all(separator)?;
         match self.format {
             FileFormat::Ndjson => {
-                self.write_json(&RecordEntry::from_record(record, |_| true))?;
+                let mut entry = RecordEntry::from_record(record, |_| true);
+                entry.total_keys = self.total_keys.take();
+                self.write_json(&entry)?;
                 self.out.write_all(b"\n")?;
             }
             FileFormat::Json => self.write_json(&RecordEntry::from_record(record, |_| true))?,
             FileFormat::Etcdctl => self.write_json(&EtcdctlKv::from_record(record))?,
             // Concatenated single-item YAML lists form one list.
             FileFormat::Yaml => {
-                let list = yaml_serde::to_string(&[RecordEntry::from_record(record, round_trips_in_yaml)])
-                    .map_err(io::Error::other)?;
+                let mut entry = RecordEntry::from_record(record, round_trips_in_yaml);
+                entry.total_keys = self.total_keys.take();
+                let list = yaml_serde::to_string(&[entry]).map_err(io::Error::other)?;
                 self.out.write_all(list.as_bytes())?;
             }
         }

@@ -1,6 +1,7 @@
 //! Checks that backup storage is available, and rebuilds the snapshot catalog from its manifests.
 
 use super::files::check_size;
+use super::reread::Reread;
 use super::{ignore_not_found, locked};
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
@@ -40,6 +41,7 @@ pub(super) type SharedCheckTimes = Arc<Mutex<CheckTimes>>;
 pub(super) struct CheckTimes {
     checked: Option<Instant>,
     scanned: Option<Instant>,
+    reread: Option<Reread>,
 }
 
 #[quorate_macros::boxed_futures]
@@ -66,6 +68,7 @@ impl Backups {
         let task = tokio::spawn(async move {
             let mut times = service.check_times(&id).lock_owned().await;
             let (vault, storage) = service.check_availability(&id, true).await?;
+            times.reread = None;
             service.scan(&vault, &storage, &mut times).await
         });
         task.await.map_err(|error| CoreError::internal_with_source("the scan task failed", error))?
@@ -159,6 +162,9 @@ impl Backups {
         times.scanned = Some(Instant::now());
 
         let has_returned = self.record_returned_files(&known, &listing.files).await?;
+        if times.reread.as_ref().is_none_or(Reread::is_outdated) {
+            times.reread = Some(self.start_reread(&vault.id, storage));
+        }
         if scan.added + scan.missing > 0 || has_returned {
             self.publish_newest(&filter).await?;
         }

@@ -78,30 +78,43 @@ impl Download {
     }
 
     /// Streams the file from the backup storage. The snapshot counts as being read until the stream is dropped.
+    ///
+    /// The last byte is sent only if the whole file is intact, so no sequence of ranges completes a damaged file.
     pub async fn read(
         self,
         requested: DownloadRange,
     ) -> Result<BoxStream<'static, Result<Bytes, CoreError>>, CoreError> {
-        let Self { service, storage, snapshot, label, draft, read_guard, decrypts, .. } = self;
-        let is_first_part = !matches!(&requested, DownloadRange::Part(range) if range.start > 0);
-        service.audit_download(label, &snapshot.id, is_first_part, draft).await?;
+        let Self { service, storage, snapshot, bytes, label, mut draft, read_guard, decrypts } = self;
         let range = match requested {
             DownloadRange::All => None,
-            DownloadRange::Part(range) => Some(range),
+            DownloadRange::Part(range) => Some(range).filter(|range| *range != (0..bytes)),
         };
-        let stream = match decrypts {
-            true => storage.read_decrypted(&snapshot.name).await,
-            false => storage.read(&snapshot.name, range).await.map(|read| read.stream),
+        let start = range.as_ref().map_or(0, |range| range.start);
+        let is_last_part = range.as_ref().is_none_or(|range| range.end >= bytes);
+        if start > 0 {
+            draft = draft.detail(&format!("from byte {start}"));
+        }
+        service.audit_download(label, &snapshot.id, start == 0, &draft).await?;
+
+        let stream = if !is_last_part {
+            storage.read(&snapshot.name, range).await.map(|read| read.stream)
+        } else if decrypts || (range.is_none() && !snapshot.encrypted) {
+            storage.read_verified(&snapshot.name, &snapshot.sha256).await
+        } else {
+            storage.read_while_verifying(&snapshot.name, range, &snapshot.sha256).await
         };
         let stream = stream.unwrap_or_else(|error| stream::iter([Err(error)]).boxed());
 
-        let context = Arc::new((service, snapshot, storage, read_guard));
+        let context = Arc::new((service.clone(), snapshot, storage, read_guard));
         let mut stream = stream
             .or_else(move |error| {
                 let context = context.clone();
                 async move { Err(context.0.handle_read_error(&context.1, &context.2, error).await) }
             })
             .boxed();
+        if is_last_part {
+            stream = service.audit.record_transfer_outcome(draft, stream);
+        }
         // An error after the first chunk can only end the response. The snapshot's state then explains it.
         let first = stream.try_next().await?;
         Ok(stream::iter(first.map(Ok)).chain(stream.fuse()).boxed())
@@ -212,7 +225,7 @@ impl Backups {
         client: String,
         id: &SnapshotId,
         is_first_part: bool,
-        draft: AuditDraft,
+        draft: &AuditDraft,
     ) -> Result<(), CoreError> {
         let now = self.clock.now();
         let already_audited = {
@@ -220,7 +233,7 @@ impl Backups {
             downloads.retain(|_, at| now.since(*at) < DOWNLOAD_AUDIT_WINDOW_MILLIS.unsigned_abs());
             downloads.insert((client, id.clone()), now).is_some()
         };
-        if is_first_part || !already_audited { self.audit.record(draft).await } else { Ok(()) }
+        if is_first_part || !already_audited { self.audit.record_transfer_start(draft).await } else { Ok(()) }
     }
 }
 
