@@ -159,7 +159,10 @@ impl SettingsForm {
         if !errors.is_empty() {
             return Err(errors);
         }
-        plan_request(OperationKind::EditSettings, &SettingsParams { cluster, settings, token: String::new() })
+        plan_request(
+            OperationKind::EditSettings,
+            &SettingsParams { cluster, settings, accept_low_quota: false, token: String::new() },
+        )
     }
 }
 

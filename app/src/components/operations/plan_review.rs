@@ -19,7 +19,8 @@ use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::manual::section_for_operation;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{CheckKind, PlanView, StartRequest, Verdict};
+use quorate_domain::operations::acceptance::Acceptance;
+use quorate_domain::operations::plan::{CheckKind, PlanRequest, PlanView, StartRequest, Verdict};
 use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
 
 /// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
@@ -137,6 +138,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
                 <div class="form-actions"><Button label="Copy as shell runbook" on_press=runbook/>{print_button()}</div>
             </details>
             <div class="review-run">
+                {move || acceptance_buttons(plan, task)}
                 {move || confirm()}
                 {move || needs_approval.get().then(|| approval_fields(reason, task))}
                 <ProblemBox problem=task.general_error()/>
@@ -151,6 +153,26 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         </section>
     }
     .boxed()
+}
+
+/// Each button plans again with the parameter that accepts a check.
+fn acceptance_buttons(plan: RwSignal<PlanView>, task: RequestTask) -> Option<AnyView> {
+    let offered = plan.with(|plan| Some(Acceptance::offered(OperationKind::parse(&plan.kind)?, &plan.checks)))?;
+    let button = |acceptance: &Acceptance| {
+        let Acceptance { parameter, label, .. } = *acceptance;
+        let accept = Callback::new(move |()| {
+            let mut request =
+                plan.with_untracked(|plan| PlanRequest { kind: plan.kind.clone(), params: plan.params.clone() });
+            request.params[parameter] = true.into();
+            task.run(move || async move {
+                let _ = plan.try_set(rpc::operations::plan(request).await?);
+                Ok(())
+            });
+        });
+        view! { <Button label=label busy=task.busy on_press=accept/> }.boxed()
+    };
+    let buttons: Vec<AnyView> = offered.iter().map(button).collect();
+    (!buttons.is_empty()).then(|| view! { <div class="form-actions">{buttons}</div> }.boxed())
 }
 
 fn plan_changed_note(changes: Vec<String>) -> AnyView {

@@ -1,6 +1,7 @@
 //! The lifecycle of an operation: states, log entries and their valid order. The state is derived only from the log
 //! (see `progress`); the database column is a cache. The `operations` crate runs operations.
 
+pub mod acceptance;
 pub mod adopt;
 pub mod approval;
 mod claims;

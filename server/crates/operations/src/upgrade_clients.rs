@@ -11,11 +11,12 @@ use quorate_domain::clusters::patroni::{
     PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login_for_lease_renewal,
 };
 use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const PATRONI_VERSION_CHECK: &str = "patroni_version";
+const PATRONI_VERSION_CHECK: &str = BROKEN_CLIENTS.check;
 
 /// Returns one check for each Patroni cluster. `path` lists the etcd releases of the upgrade, without the current
 /// release.
@@ -40,7 +41,7 @@ pub(crate) async fn patroni_checks(
                 path.iter().copied().find(|etcd| auth_is_enabled && etcd_requires_login_for_lease_renewal(*etcd));
             let check =
                 |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| patroni_check(&scope, &nodes, login_required_by);
-            clusters.into_iter().map(check).map(|check| apply_override(check, overridden)).collect()
+            clusters.into_iter().map(check).map(|check| BROKEN_CLIENTS.apply(check, overridden)).collect()
         }
         Err(error) => {
             let message = format!("cannot read Patroni's keys: {error}");
@@ -72,21 +73,6 @@ fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], login_required_by:
     Check::new(PATRONI_VERSION_CHECK, scope.name(), verdict, message, PATRONI_UPGRADE_ADVICE)
 }
 
-/// An overridden failure remains in the plan as a warning.
-fn apply_override(check: Check, overridden: bool) -> Check {
-    match (check.verdict, overridden) {
-        (Verdict::Fail, true) => {
-            Check { verdict: Verdict::Warn, message: format!("overridden: {}", check.message), ..check }
-        }
-        (Verdict::Fail, false) => {
-            let advice =
-                format!("{}. To proceed anyway, override the client checks (ignore_client_checks)", check.advice);
-            Check { advice, ..check }
-        }
-        _ => check,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,9 +92,9 @@ mod tests {
         assert_eq!([verdict(&nodes, None), verdict(&nodes[1..2], login_required_by)], [Verdict::Pass; 2]);
         assert_eq!([verdict(&nodes[1..], login_required_by), verdict(&[], login_required_by)], [Verdict::Warn; 2]);
 
-        let failed = apply_override(patroni_check(&scope, &nodes, login_required_by), false);
+        let failed = BROKEN_CLIENTS.apply(patroni_check(&scope, &nodes, login_required_by), false);
         assert_eq!(failed.verdict, Verdict::Fail);
         assert!(failed.message.starts_with("pg1 (Patroni 3.0.2): too old") && failed.advice.contains("4.1.1"));
-        assert_eq!(apply_override(failed, true).verdict, Verdict::Warn);
+        assert_eq!(BROKEN_CLIENTS.apply(failed, true).verdict, Verdict::Warn);
     }
 }

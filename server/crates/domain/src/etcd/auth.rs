@@ -21,6 +21,9 @@ pub struct AuthenticationParams {
     pub cluster: ClusterId,
     /// Whether etcd requires clients to authenticate.
     pub enabled: bool,
+    /// Start the operation even if a check predicts that a client will stop working.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_client_checks: bool,
     /// Unique name from which the ID of new credentials is derived; generated if empty.
     #[serde(default)]
     pub token: String,

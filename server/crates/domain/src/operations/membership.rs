@@ -309,6 +309,9 @@ pub struct SettingsParams {
     pub cluster: ClusterId,
     /// The settings to change.
     pub settings: ClusterSettings,
+    /// Set the quota even if a member's database has already reached it, so that etcd rejects writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_low_quota: bool,
     /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,

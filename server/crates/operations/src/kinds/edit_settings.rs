@@ -14,8 +14,10 @@ use quorate_domain::etcd::settings;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::acceptance::LOW_QUOTA;
 use quorate_domain::operations::membership::{ClusterSettings, SettingsParams};
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::format_bytes;
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
 /// Settings and values that etcd accepts, but that put data or clients at risk.
@@ -53,6 +55,8 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     if resolves_nospace {
         membership::warn_about_alarms(&mut plan, "A higher quota provides more space. The last step disarms the alarm");
     }
+    let low_quota = quota.and_then(|quota| low_quota_check(context, quota.0));
+    plan.checks.extend(low_quota.map(|check| LOW_QUOTA.apply(check, params.accept_low_quota)));
     let (target, down, causes_outage) =
         (context.target(), context.down_member_names(), membership::restart_is_an_outage(context, 0));
     let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
@@ -134,6 +138,21 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     Ok(plan)
 }
 
+/// etcd compares the quota with the file's size, including free pages. One full member stops the writes of all.
+fn low_quota_check(context: &PlanningContext, quota: u64) -> Option<Check> {
+    let sizes = context.members.iter().filter_map(|member| Some((member, space::status(context, member)?.db_size.0)));
+    let (member, size) = sizes.max_by_key(|(_, size)| *size)?;
+    (size >= quota).then(|| {
+        let message = format!(
+            "the database of {} has {}, so a quota of {} raises the NOSPACE alarm, and etcd rejects all writes",
+            member.name(),
+            format_bytes(size),
+            format_bytes(quota)
+        );
+        Check::new(LOW_QUOTA.check, "", Verdict::Fail, message, "Choose a higher quota, or reclaim space first")
+    })
+}
+
 /// The changes in the syntax of the member's configuration.
 fn changes_for_member<'s>(
     member: &str,
@@ -177,6 +196,7 @@ pub(crate) mod tests {
         let params = SettingsParams {
             cluster: context.record.id.clone(),
             settings: ClusterSettings { quota: Some(JsonU64(4 << 30)), ..ClusterSettings::default() },
+            accept_low_quota: false,
             token: "20261125-ab12cd34".into(),
         };
         build_plan(context, &params).expect("a plan")
@@ -196,7 +216,12 @@ pub(crate) mod tests {
     fn rejects_timeouts_that_conflict_with_a_members_settings() {
         let mut context = sample::context(3, &[]);
         let settings = ClusterSettings { election_millis: Some(2000), ..ClusterSettings::default() };
-        let params = SettingsParams { cluster: context.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
+        let params = SettingsParams {
+            cluster: context.record.id.clone(),
+            settings,
+            accept_low_quota: false,
+            token: "20261125-ab12cd34".into(),
+        };
         assert!(build_plan(&context, &params).expect("a plan").can_start());
         sample::append(&mut context.members[1], "heartbeat-interval: 500\n");
         let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else {
@@ -234,7 +259,15 @@ pub(crate) mod tests {
         let plan = |name: &str, value: &str| {
             let settings =
                 ClusterSettings { flags: [(name.into(), value.into())].into(), ..ClusterSettings::default() };
-            build_plan(&context, &SettingsParams { cluster: context.record.id.clone(), settings, token: "tok".into() })
+            build_plan(
+                &context,
+                &SettingsParams {
+                    cluster: context.record.id.clone(),
+                    settings,
+                    accept_low_quota: false,
+                    token: "tok".into(),
+                },
+            )
         };
         let steps = plan("grpc-keepalive-timeout", "30s").expect("a plan").steps;
         let keys: Vec<&str> = steps.iter().map(|step| step.key.as_str()).collect();
@@ -247,6 +280,25 @@ pub(crate) mod tests {
             let Err(PlanError::Invalid(errors)) = plan(name, value) else { panic!("{name} is accepted") };
             assert_eq!(errors[0].field, "flags");
         }
+    }
+
+    #[test]
+    fn quota_that_one_member_has_reached_needs_an_acceptance() {
+        let mut context = sample::with_learner(4, "3.5.36");
+        let statuses = &mut context.observation.as_mut().expect("an observation").statuses;
+        statuses.values_mut().last().expect("a member").status.db_size = JsonU64(3 << 30);
+        let verdict = |quota: &str, accept_low_quota| {
+            let flags = [("quota-backend-bytes".into(), quota.into())].into();
+            let settings = ClusterSettings { flags, ..ClusterSettings::default() };
+            let params =
+                SettingsParams { cluster: context.record.id.clone(), settings, accept_low_quota, token: "tok".into() };
+            let checks = build_plan(&context, &params).expect("a plan").checks;
+            checks.iter().find(|check| check.name == LOW_QUOTA.check).map(|check| check.verdict)
+        };
+        assert_eq!(verdict("4294967296", false), None);
+        assert_eq!(verdict("3221225472", false), Some(Verdict::Fail));
+        assert_eq!(verdict("", false), Some(Verdict::Fail), "the default is 2 GiB");
+        assert_eq!(verdict("3221225472", true), Some(Verdict::Warn));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use clients::DetectedClients;
 use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT};
 use quorate_domain::etcd::restored_auth::AuthState;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::MemberClient;
 
@@ -88,7 +89,7 @@ fn build_plan(
             "the console has certificates for this cluster, so it sends no password to members that use http".into(),
             "Enable TLS on all members first",
         )),
-        Ok(facts) if params.enabled => add_enable_steps(&mut plan, context, &facts, &params.token),
+        Ok(facts) if params.enabled => add_enable_steps(&mut plan, context, &facts, params),
         Ok(_) => add_disable_steps(&mut plan, context, &params.token),
     }
 
@@ -102,7 +103,8 @@ fn build_plan(
     Ok(plan)
 }
 
-fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFacts, token: &str) {
+fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFacts, params: &AuthenticationParams) {
+    let token = params.token.as_str();
     let AuthFacts { auth, clients, login, .. } = facts;
     // Keep a stored login that has the root role, so that the cluster needs no further user.
     let root_login = login.as_deref().and_then(|name| auth.user(name)).filter(|user| user.is_root());
@@ -143,7 +145,8 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
             "Move its clients to another user first",
         ));
     }
-    plan.checks.extend(clients.checks(auth, context.version()));
+    let client_checks = clients.checks(auth, context.version()).into_iter();
+    plan.checks.extend(client_checks.map(|check| BROKEN_CLIENTS.apply(check, params.ignore_client_checks)));
     plan.warnings.push(
         "Every client without credentials loses access as soon as authentication is enabled. Create a user for each \
          client and add it to the client's configuration first."
@@ -199,7 +202,12 @@ pub(crate) mod tests {
 
     fn plan_for(enabled: bool, facts: Result<AuthFacts, CallError>) -> Plan {
         let context = sample::context(3, &[]);
-        let params = AuthenticationParams { cluster: context.record.id.clone(), enabled, token: "t-1".into() };
+        let params = AuthenticationParams {
+            cluster: context.record.id.clone(),
+            enabled,
+            ignore_client_checks: false,
+            token: "t-1".into(),
+        };
         build_plan(&context, facts, &params).expect("a plan")
     }
 

@@ -1,7 +1,7 @@
 //! Checks and cleans up v2 data before an upgrade to etcd 3.6, which does not start with keys in the v2 store or with
 //! v2 requests in the WAL.
 
-use super::{REQUEST_TIMEOUT, apply_override, v2_files};
+use super::{REQUEST_TIMEOUT, v2_files};
 use crate::config::{MemberConfig, SettingChange};
 use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, Run};
@@ -10,6 +10,7 @@ use crate::plan::{Lane, Step};
 use crate::steps::undo_dir;
 use quorate_domain::etcd::settings;
 use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::V2Store;
 use std::collections::BTreeSet;
@@ -77,7 +78,7 @@ fn evaluate_v2_store(store: &V2Store, first_3_6_release: Version, overridden: bo
             format!("etcd 3.6 removes the v2 API and its keys. The v2 store has {}", describe_keys(&store.keys));
         let advice = "Move these clients to the v3 API (Patroni: replace the etcd section with etcd3). Then delete the \
                       keys with ETCDCTL_API=2 etcdctl rm --recursive, which needs enable-v2. Snapshots do not contain them";
-        apply_override(check(Verdict::Fail, message, advice), overridden)
+        BROKEN_CLIENTS.apply(check(Verdict::Fail, message, advice), overridden)
     }];
     if store.used && first_3_6_release < FIRST_WITH_SKIP_CHECK {
         let message =

@@ -24,7 +24,12 @@ pub(super) fn start(view: &ClusterView, members: Vec<String>) -> Params {
 }
 
 pub(super) fn enable_authentication(cluster: &ClusterId) -> Params {
-    Params::SetAuthentication(AuthenticationParams { cluster: cluster.clone(), enabled: true, token: String::new() })
+    Params::SetAuthentication(AuthenticationParams {
+        cluster: cluster.clone(),
+        enabled: true,
+        ignore_client_checks: false,
+        token: String::new(),
+    })
 }
 
 pub(super) fn repair(view: &ClusterView, members: Vec<MemberId>) -> Params {
@@ -128,7 +133,12 @@ pub(super) fn move_leader(view: &ClusterView, member: MemberId) -> Params {
 }
 
 pub(super) fn edit_settings(view: &ClusterView, settings: ClusterSettings) -> Params {
-    Params::EditSettings(SettingsParams { cluster: view.id.clone(), settings, token: String::new() })
+    Params::EditSettings(SettingsParams {
+        cluster: view.id.clone(),
+        settings,
+        accept_low_quota: false,
+        token: String::new(),
+    })
 }
 
 pub(super) fn upgrade(view: &ClusterView, version: Version) -> Params {

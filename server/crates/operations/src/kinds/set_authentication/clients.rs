@@ -6,6 +6,7 @@ use quorate_domain::clusters::patroni::{
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
+use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
 use std::time::Duration;
@@ -31,8 +32,8 @@ impl DetectedClients {
         Ok(Self { patroni, kubernetes: count > 0 })
     }
 
-    /// The checks for the detected clients. They are only warnings, because the console cannot tell whether a client
-    /// already has credentials.
+    /// The checks for the detected clients. Missing credentials are only a warning, because the console cannot tell
+    /// whether a client already has them.
     pub fn checks(&self, auth: &EtcdAuth, etcd: Version) -> Vec<Check> {
         let mut checks = Vec::new();
         for (scope, nodes) in &self.patroni {
@@ -71,15 +72,15 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
 
 fn patroni_version_check(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
     let outdated_nodes = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
-    let message = if etcd_requires_login_for_lease_renewal(etcd) {
-        format!(
-            "{outdated_nodes}: too old for authentication on etcd {etcd}. The primary will be demoted, even with a login"
-        )
+    let (verdict, message) = if etcd_requires_login_for_lease_renewal(etcd) {
+        let harm = "The primary would be demoted, even with a login";
+        (Verdict::Fail, format!("{outdated_nodes}: too old for authentication on etcd {etcd}. {harm}"))
     } else {
-        format!("{outdated_nodes}: works with authentication on etcd {etcd}, but fails from etcd 3.5.28 and 3.6.9 on")
+        let risk = "fails from etcd 3.5.28 and 3.6.9 on";
+        (Verdict::Warn, format!("{outdated_nodes}: works with authentication on etcd {etcd}, but {risk}"))
     };
     (!outdated_nodes.is_empty())
-        .then(|| Check::new("patroni_version", scope.name(), Verdict::Warn, message, PATRONI_UPGRADE_ADVICE))
+        .then(|| Check::new(BROKEN_CLIENTS.check, scope.name(), verdict, message, PATRONI_UPGRADE_ADVICE))
 }
 
 #[cfg(test)]
@@ -101,6 +102,9 @@ mod tests {
         assert!(message(&nodes, 36).is_some_and(|text| text.starts_with("pg1 (Patroni 3.0.2): too old")));
         assert!(message(&nodes, 16).is_some_and(|text| text.contains("works with authentication on etcd 3.5.16")));
         assert_eq!(message(&nodes[1..], 36), None);
+        let verdict =
+            |patch| patroni_version_check(&scope, &nodes, Version::new(3, 5, patch)).map(|check| check.verdict);
+        assert_eq!([16, 36].map(verdict), [Some(Verdict::Warn), Some(Verdict::Fail)]);
         assert!(patroni_login_check(&scope, &nodes, &EtcdAuth::default()).advice.contains("prefix /service/pg/."));
     }
 }
