@@ -148,19 +148,19 @@ impl Keys {
         let cluster = permit.cluster()?;
         let matcher = matcher(search)?;
         let search = KeySearch { in_values: true, ..search.clone() };
-        let masked = self.load_key_settings(cluster).await?.masked;
+        let settings = self.load_key_settings(cluster).await?;
         let readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
-        let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&masked)));
+        let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&settings.masked)));
         let skips_masked =
             readable.ranges_under(search.prefix.as_bytes()) != unmasked.ranges_under(search.prefix.as_bytes());
         let maintainer = self.get_or_start_key_index(cluster)?;
         let revision_cutoff = self.changed_since_cutoff(cluster, &maintainer, &search).await;
-        let mut page = self
+        let (mut page, skipped_secrets) = self
             .read_with_failover(cluster, async |client| {
                 pager::search_values(
                     &client,
                     &search,
-                    &matcher,
+                    (&matcher, &settings),
                     (&unmasked, revision_cutoff.clone()),
                     MAX_BYTES_PER_CALL,
                     REQUEST_TIMEOUT,
@@ -170,7 +170,7 @@ impl Keys {
             .await?;
         page.total =
             self.count_keys_under(cluster, &maintainer, (&unmasked, &search.prefix), search.after.is_none()).await?;
-        if skips_masked {
+        if skips_masked || skipped_secrets {
             page.note = join_sentences(&[&page.note, "Keys with masked values were skipped."]);
         }
         Ok(page)

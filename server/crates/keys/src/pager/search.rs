@@ -6,10 +6,11 @@ use crate::index::{MetaFilter, RevisionCutoff, hit_limit, indexed_meta_of, join_
 use crate::matcher::Matcher;
 use crate::visible::{VisibleKeys, clip};
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{Hit, Key, KeySearch, SearchPage};
+use quorate_domain::keys::{Hit, Key, KeySearch, KeySettings, SearchPage};
 use quorate_etcd::pager::{PageSize, RangePager, reduced_limit};
 use quorate_etcd::{EtcdError, MemberClient, Pair};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -63,23 +64,31 @@ impl<'a> RangeScan<'a> {
 }
 
 /// Searches keys and values from `after`, until the hit limit, `budget_bytes` or `deadline` is reached. `revision_cutoff` is
-/// the filter for the search's `changed_since`.
+/// the filter for the search's `changed_since`. Also returns whether it skipped a key that `settings` mask.
 pub async fn search_values(
     client: &MemberClient,
     search: &KeySearch,
-    matcher: &Arc<Matcher>,
+    (matcher, settings): (&Arc<Matcher>, &KeySettings),
     (visible, revision_cutoff): (&VisibleKeys, Option<RevisionCutoff>),
     budget_bytes: usize,
     deadline: Duration,
-) -> Result<SearchPage, EtcdError> {
-    let matcher = matcher.clone();
-    run_search(client, search, visible, revision_cutoff, Some(budget_bytes), deadline, move |pair| {
+) -> Result<(SearchPage, bool), EtcdError> {
+    let (matcher, settings) = (matcher.clone(), settings.clone());
+    let skipped_masked = Arc::new(AtomicBool::new(false));
+    let skipped = skipped_masked.clone();
+    let match_excerpt = move |pair: &Pair| {
+        if settings.masks(&pair.key) {
+            skipped.store(true, Ordering::Relaxed);
+            return None;
+        }
         if matcher.matches_key(&pair.key) {
             return Some(String::new());
         }
         matcher.find_in_value(&pair.value).map(|matched| crate::forms::excerpt(&pair.value, matched))
-    })
-    .await
+    };
+    let page =
+        run_search(client, search, visible, revision_cutoff, Some(budget_bytes), deadline, match_excerpt).await?;
+    Ok((page, skipped_masked.load(Ordering::Relaxed)))
 }
 
 pub async fn search_keys(

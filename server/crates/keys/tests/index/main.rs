@@ -243,9 +243,10 @@ async fn value_search_and_size_scan_respect_the_byte_budget() {
     let (matcher, all) = (Arc::new(Matcher::new(&search).expect("a pattern")), VisibleKeys::all());
     let (mut hits, mut pages) = (Vec::new(), 0);
     loop {
-        let page = pager::search_values(&client, &search, &matcher, (&all, None), 500, CALL_TIMEOUT)
-            .await
-            .expect("a response");
+        let (page, _) =
+            pager::search_values(&client, &search, (&matcher, &Default::default()), (&all, None), 500, CALL_TIMEOUT)
+                .await
+                .expect("a response");
         hits.extend(page.hits.into_iter().map(|hit| (hit.key.to_string(), hit.excerpt.contains("needle"))));
         pages += 1;
         search.after = page.next;
@@ -292,9 +293,16 @@ async fn value_search_scans_every_key_of_a_large_cluster() {
     let (mut hits, mut scanned) = (Vec::new(), 0);
     loop {
         let (all, budget) = (VisibleKeys::all(), 8 << 20);
-        let page = pager::search_values(&client, &search, &matcher, (&all, None), budget, SETTLE_TIMEOUT)
-            .await
-            .expect("a response");
+        let (page, _) = pager::search_values(
+            &client,
+            &search,
+            (&matcher, &Default::default()),
+            (&all, None),
+            budget,
+            SETTLE_TIMEOUT,
+        )
+        .await
+        .expect("a response");
         scanned += page.scanned.0;
         hits.extend(page.hits.into_iter().map(|hit| hit.key.to_string()));
         search.after = page.next;
