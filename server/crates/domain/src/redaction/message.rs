@@ -1,7 +1,8 @@
 //! Hides credentials in log lines, command output and error messages, and keeps the rest searchable.
 
-use super::HIDDEN;
+use super::misplaced::{hide_rejected_value, is_misplaced};
 use super::names::{is_address_list, is_name_char, is_public_name, is_variable, suggests_secret};
+use super::{HIDDEN, is_private_value};
 use serde_json::{Map, Value};
 
 /// Lowercase text after which etcd, systemd, Compose, the kubelet or a YAML parser quotes a token or a part of a file.
@@ -52,7 +53,8 @@ fn redact_line(line: &str) -> String {
 }
 
 fn redact_fields(fields: &mut Map<String, Value>) {
-    let is_public_variable = fields.get("variable-name").and_then(Value::as_str).is_some_and(is_public_name);
+    let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
+    let is_public_variable = !is_private_value(text("variable-name"), text("variable-value"));
 
     for (name, field) in fields {
         let is_private = suggests_secret(name)
@@ -92,12 +94,13 @@ fn redact_arguments(arguments: &mut [Value]) {
 }
 
 fn redact_plain(line: &str) -> String {
+    let line = hide_rejected_value(line);
     let lowercase = line.to_ascii_lowercase();
     let marker_ends = QUOTATION_MARKERS.iter().filter_map(|marker| Some(lowercase.find(marker)? + marker.len()));
 
     match marker_ends.min() {
         Some(end) => redact_values(&line[..end]) + &redact_quotation(&line[end..]),
-        None => redact_values(line),
+        None => redact_values(&line),
     }
 }
 
@@ -106,7 +109,7 @@ fn redact_quotation(text: &str) -> String {
     let (left, value) = text.split_once('=').unwrap_or_default();
     let name = left.trim_start_matches("export ").trim_start_matches('-');
 
-    if is_public_name(name) {
+    if is_public_name(name) && !is_misplaced(name, value.split([' ', '\'', '"']).next().unwrap_or_default()) {
         redact_values(text)
     } else if (is_variable(name) || suggests_secret(name)) && !value.trim_matches('=').is_empty() {
         format!("{left}={HIDDEN}")

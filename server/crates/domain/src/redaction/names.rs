@@ -16,9 +16,13 @@ const PUBLIC_VARIABLES: &str = "DEBIAN_FRONTEND ETCDCTL_API ETCDCTL_CACERT ETCDC
     GODEBUG GOGC GOMAXPROCS GOMEMLIMIT LANG LC_ALL PATH TZ";
 const SECRET_SUFFIXES: &str = "pass passphrase passwd password pwd secret token credentials apikey api-key _key _user";
 
+pub(super) fn flag_name(name: &str) -> String {
+    name.strip_prefix("ETCD_").map_or_else(|| name.to_owned(), |rest| rest.to_lowercase().replace('_', "-"))
+}
+
 /// Whether a flag (without dashes), a YAML key or a variable is known to have a harmless value.
 pub fn is_public_name(name: &str) -> bool {
-    let flag = name.strip_prefix("ETCD_").map_or_else(|| name.to_owned(), |rest| rest.to_lowercase().replace('_', "-"));
+    let flag = flag_name(name);
     let is_setting = settings::find(&flag).is_some_and(|setting| setting.name == flag);
 
     (is_setting && !is_listed(PRIVATE_SETTINGS, &flag))

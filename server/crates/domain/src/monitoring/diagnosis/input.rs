@@ -4,7 +4,7 @@ use super::{Cause, ExpectedMemberState, MemberDiagnosis, MemberInspection, Trial
 use crate::Timestamp;
 use crate::clusters::ClusterMemberRecord;
 use crate::etcd::version::Version;
-use crate::redaction::{key_data, redact_setting};
+use crate::redaction::{hide_misplaced_values, key_data, redact_setting};
 use serde::{Deserialize, Serialize};
 
 /// An inspection with the owned fields of [`ExpectedMemberState`].
@@ -40,6 +40,12 @@ impl MemberInput {
     pub(crate) fn redacted(&self) -> Self {
         let mut input = self.clone();
         let MemberInspection { running, next, log, file_log, .. } = &mut input.inspection;
+
+        if let Ok(next) = next {
+            for line in log.iter_mut().chain(file_log.iter_mut()) {
+                line.text = hide_misplaced_values(&line.text, &next.settings);
+            }
+        }
 
         let settings = running.iter_mut().map(|running| &mut running.settings);
         for (name, value) in settings.chain(next.iter_mut().map(|next| &mut next.settings)).flatten() {

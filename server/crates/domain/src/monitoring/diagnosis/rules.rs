@@ -13,6 +13,7 @@ use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
 use crate::names::split_url;
 use crate::plural::format_bytes;
+use crate::redaction::hide_misplaced_values;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -86,6 +87,9 @@ pub fn causes(host: &MemberInspection, expected: &ExpectedMemberState<'_>) -> Ve
     let is_down = !expected.healthy || host.failure.start_timeout.is_some();
     if is_down && causes.iter().all(|cause| !cause.prevents_start()) {
         causes.insert(0, failure::cause(host, expected));
+    }
+    if let Ok(next) = &host.next {
+        causes.iter_mut().for_each(|cause| cause.evidence = hide_misplaced_values(&cause.evidence, &next.settings));
     }
     causes.sort_by_key(|cause| Reverse(cause.severity));
     causes

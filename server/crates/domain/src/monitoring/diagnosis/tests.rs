@@ -363,3 +363,17 @@ fn service_that_hangs_before_it_opens_the_database_is_not_stopped() {
     assert_eq!((cause.kind, &cause.remedy), (Kind::Unknown, &Remedy::Manual));
     assert!(cause.evidence.contains("“pipe_write”"), "{cause:?}");
 }
+
+#[test]
+fn password_in_the_wrong_variable_is_not_quoted() {
+    let error = r#"unrecognized level: "s3cret""#;
+    let mut host = failed_host(&[&format!("panic: {error}")]);
+    host.next.as_mut().unwrap().settings.insert("log-level".into(), "s3cret".into());
+    let mut trial = MemberDiagnosis::default();
+    trial.add_trial(&Trial::Rejected(error.into()), host.next.as_ref().unwrap(), &Settings::new());
+
+    for cause in [&diagnose(&host)[0], &trial.causes[0]] {
+        let evidence = &cause.evidence;
+        assert!(evidence.contains(r#"level: "<hidden>""#) && evidence.contains("log-level is set in"), "{evidence}");
+    }
+}

@@ -3,6 +3,7 @@
 use super::{Cause, CauseKind, MemberDiagnosis, NextStartConfig, Remedy, Repair};
 use crate::clusters::config::Settings;
 use crate::monitoring::findings::Severity;
+use crate::redaction::hide_misplaced_values;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
@@ -38,6 +39,7 @@ impl MemberDiagnosis {
                 let source = source_of(error, next, Some(running));
                 let source = source.unwrap_or_else(|| format!("its settings are in {}", next.file));
                 let evidence = format!("a trial start of etcd fails with “{error}” ({source}){pending}");
+                let evidence = hide_misplaced_values(&evidence, &next.settings);
                 match reversal(error, next, running) {
                     Some(repair) => Cause {
                         advice:
