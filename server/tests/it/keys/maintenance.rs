@@ -3,6 +3,7 @@
 use super::ClusterFixture;
 use crate::support::send_json;
 use quorate_domain::Role;
+use quorate_testkit::etcd::{ETCD_3_5, EtcdCluster};
 use quorate_testkit::json::ReplyExt;
 use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
@@ -64,7 +65,7 @@ async fn schedule_and_wait_for_run(fixture: &ClusterFixture, min_bytes: u64) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_schedule_defragments_only_above_its_thresholds() {
-    let fixture = ClusterFixture::new(3).await;
+    let fixture = ClusterFixture::with_cluster(EtcdCluster::start_version(ETCD_3_5, 3).await, Value::Null).await;
     let mut revision = 0;
     for _ in 0..20 {
         revision = super::parse_u64(&fixture.put("/large", revision, &"x".repeat(500_000)).await.1["revision"]);

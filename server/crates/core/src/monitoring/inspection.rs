@@ -151,6 +151,7 @@ impl Monitoring {
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.update_restorability(&record);
+        result.has_defrag_schedule = self.store.defrag_schedule(&record.id).await?.is_some();
         let zones = self.clusters.zones(&view).await?;
         result.critical_zones = critical_zones(&view.members, &zones);
         result.zones = zones.into_iter().collect();

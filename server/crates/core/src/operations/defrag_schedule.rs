@@ -10,7 +10,7 @@ use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::space::DefragmentParams;
 use quorate_domain::operations::OperationParams;
-use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings};
+use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings, corruption_risk};
 use quorate_domain::operations::plan::Verdict;
 use quorate_domain::problem::FieldError;
 use quorate_domain::unattended::{Hold, Work};
@@ -24,7 +24,7 @@ const MAX_START_DELAY_MILLIS: u64 = 3_600_000;
 #[derive(Debug, PartialEq)]
 enum DefragDecision {
     Wait,
-    Skip(&'static str),
+    Skip(String),
     Start(Vec<MemberId>),
 }
 
@@ -45,12 +45,12 @@ fn decide_defrag_run(
         None
     };
     if now.since(due) >= MAX_START_DELAY_MILLIS {
-        return DefragDecision::Skip(obstacle.unwrap_or("The console was not running at the scheduled time"));
+        return DefragDecision::Skip(obstacle.unwrap_or("The console was not running at the scheduled time").into());
     }
     match settings.fragmented_members(view) {
         _ if obstacle.is_some() => DefragDecision::Wait,
-        members if members.is_empty() => DefragDecision::Skip("No member reached the thresholds"),
-        members => DefragDecision::Start(members),
+        members if members.is_empty() => DefragDecision::Skip("No member reached the thresholds".into()),
+        members => corruption_risk(view).map_or(DefragDecision::Start(members), DefragDecision::Skip),
     }
 }
 
@@ -122,7 +122,7 @@ impl Operations {
             let decide = |at_work: &AtWork<'_>| decide_defrag_run(&settings, &view, at_work, due, now);
             let (operation, skipped) = match self.clusters.at_work(&cluster, decide).await? {
                 DefragDecision::Wait => continue,
-                DefragDecision::Skip(reason) => (None, reason.to_owned()),
+                DefragDecision::Skip(reason) => (None, reason),
                 DefragDecision::Start(members) => match self.start_defrag(&cluster, members).await {
                     Ok(operation) => (Some(operation), String::new()),
                     Err(error) => {
@@ -173,6 +173,7 @@ mod tests {
             host: None,
             reachability: Reachability::Answering,
             status: Some(MemberStatus {
+                version: "3.5.23".into(),
                 db_size: JsonU64(size << 20),
                 db_size_in_use: JsonU64(in_use << 20),
                 ..fixtures::member_status()
@@ -196,6 +197,17 @@ mod tests {
         let mixed = view(3, [(1000, 600), (1000, 500), (100, 10)]);
         assert_eq!(decision_after(0, &mixed), DefragDecision::Start(vec![mixed.members[1].id]));
         assert!(matches!(decision_after(0, &view(3, [(1000, 900); 3])), DefragDecision::Skip(_)));
+    }
+
+    #[test]
+    fn scheduled_defrag_is_skipped_on_a_release_that_it_can_corrupt() {
+        let mut affected = view(3, [(1000, 100); 3]);
+        affected.members[2].status.as_mut().expect("a status").version = "3.5.22".into();
+        let decision = decision_after(0, &affected);
+        assert!(
+            matches!(&decision, DefragDecision::Skip(reason) if reason.starts_with("etcd 3.5.22: ")),
+            "{decision:?}"
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::clusters::space::fragmentation;
 use crate::clusters::{ClusterView, MemberRole, MemberView};
+use crate::etcd::version::Version;
 use crate::ids::{MemberId, OperationId};
 use crate::json_u64::JsonU64;
 use crate::time::Timestamp;
@@ -41,6 +42,14 @@ impl DefragSettings {
         };
         view.members.iter().filter(exceeds_thresholds).map(|member| member.id).collect()
     }
+}
+
+/// Why no schedule may defragment this cluster: a voting member runs a release that defragmentation can corrupt.
+pub fn corruption_risk(view: &ClusterView) -> Option<String> {
+    let versions = view.voters().filter_map(|member| member.status.as_ref()?.version.parse::<Version>().ok());
+    let (version, issue) =
+        versions.filter_map(|version| Some((version, *version.defragmentation_issues().first()?))).min()?;
+    Some(format!("etcd {version}: {issue}"))
 }
 
 /// A cluster's defragmentation schedule.

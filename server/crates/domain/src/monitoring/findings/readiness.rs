@@ -6,6 +6,7 @@ use crate::clusters::zones::spread_advice;
 use crate::clusters::{ClusterRecord, ClusterView, capability};
 use crate::etcd::version::{self, Version};
 use crate::operations::OperationKind;
+use crate::operations::defrag_schedule::corruption_risk;
 use crate::operations::plan::Check;
 use crate::pki::{CertificateStatus, CertificateUse, ClusterPki};
 use crate::plural::{format_bytes, pluralize};
@@ -65,6 +66,9 @@ pub struct Inspection {
     pub cloned_member: Option<ClonedMember>,
     /// The zones whose loss would cost quorum.
     pub critical_zones: Vec<String>,
+    /// Whether the cluster has a defragmentation schedule.
+    #[serde(default)]
+    pub has_defrag_schedule: bool,
     /// The latest probe of each former member's endpoint.
     pub former_endpoints: Vec<FormerEndpoint>,
 }
@@ -143,6 +147,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(inspection.not_restorable.clone().or_else(|| unmet_needs_finding(inspection)));
         findings.extend(ephemeral_data_finding(&inspection.members_without_volume));
         findings.extend(drift_finding(observed.view, inspection));
+        findings.extend(blocked_defrag_finding(observed.view).filter(|_| inspection.has_defrag_schedule));
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
@@ -300,6 +305,15 @@ fn drift_finding(view: &ClusterView, inspection: &Inspection) -> Option<Finding>
         let finding = Finding::new(Code::Drift, Severity::Advice, evidence);
         if inspection.repairable { finding.with_fix(fixes::repair(view, Vec::new())) } else { finding }
     })
+}
+
+fn blocked_defrag_finding(view: &ClusterView) -> Option<Finding> {
+    let problem = format!("Scheduled defragmentation is skipped. {}.", corruption_risk(view)?);
+    Some(
+        Finding::new(Code::DefragBlocked, Severity::Warning, problem)
+            .with_advice("Upgrade etcd. Until then, take a snapshot and defragment manually.")
+            .with_fix_needing_input(OperationKind::UpgradeCluster),
+    )
 }
 
 fn version_issues_finding(view: &ClusterView) -> Option<Finding> {

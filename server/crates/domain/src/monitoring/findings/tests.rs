@@ -610,3 +610,15 @@ fn retention_without_a_mode_does_not_compact_in_the_yaml_of_etcd_3_5() {
         assert_eq!(crate::monitoring::diagnosis::Tuning::of(&settings, mode).compacts, compacts, "{version}");
     }
 }
+
+#[test]
+fn defragmentation_schedule_on_a_release_that_it_can_corrupt_is_reported() {
+    let is_blocked = |version: &str, has_defrag_schedule| {
+        let mut cluster = SimulatedCluster::new();
+        cluster.status().version = version.into();
+        cluster.inspection = Some(Inspection { has_defrag_schedule, ..Inspection::default() });
+        cluster.evaluate().findings.iter().any(|finding| finding.code == Code::DefragBlocked)
+    };
+    assert!(is_blocked("3.5.22", true) && is_blocked("3.6.4", true));
+    assert!(!is_blocked("3.5.22", false) && !is_blocked("3.5.23", true));
+}
