@@ -11,12 +11,14 @@ pub const ENDPOINTS_WARNING: &str = "Patroni needs one working member in its \"h
 pub const UNKNOWN_WARNING: &str =
     "The console could not check whether Patroni uses this cluster, and assumes that it does.";
 const DEFAULT_TTL: u32 = 30;
+/// Patroni 3.2 and later raise a lower `ttl` to this value, but leave the stored configuration as it is.
+const MIN_TTL: u32 = 20;
 
 /// The time after which every scope has reread the member list. The eleventh TTL covers the wait for its next request.
 /// `scopes` is `None` if they could not be read, which does not prove that there are none.
 pub fn refresh_seconds(scopes: Option<&[PatroniScope]>) -> Option<u32> {
     let ttl = scopes.map_or(Some(DEFAULT_TTL), |scopes| scopes.iter().map(|scope| scope.ttl).max());
-    ttl.map(|ttl| ttl.saturating_mul(11))
+    ttl.map(|ttl| ttl.max(MIN_TTL).saturating_mul(11))
 }
 
 /// The seconds until a voter among `remaining` has been healthy for `seconds`; `None` if none of them is healthy.
@@ -49,6 +51,12 @@ mod tests {
     fn unreadable_scopes_need_the_default_wait() {
         let scope = PatroniScope { ttl: 60, ..super::super::tests::scope(10, false) };
         assert_eq!([None, Some(&[][..]), Some(&[scope][..])].map(refresh_seconds), [Some(330), None, Some(660)]);
+    }
+
+    #[test]
+    fn wait_uses_patronis_minimum_ttl() {
+        let wait = |ttl| refresh_seconds(Some(&[PatroniScope { ttl, ..super::super::tests::scope(3, false) }]));
+        assert_eq!([10, 20, 21].map(wait), [Some(220), Some(220), Some(231)]);
     }
 
     #[test]
