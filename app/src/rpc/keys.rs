@@ -50,7 +50,7 @@ calls! {
     operator fn key_undos(cluster: ClusterId) -> Vec<keys::KeyUndo>;
 
     /// Undoes an edit unless the key has changed since.
-    operator fn undo_edit(cluster: ClusterId, id: KeyUndoId, accept_unknown_history: bool) -> keys::EditResult;
+    operator fn undo_edit(cluster: ClusterId, id: KeyUndoId, accept_unknown_history: bool, allow_permanent: bool) -> keys::EditResult;
 
     /// Returns a page of a cluster's leases, ordered by ID.
     viewer fn leases(cluster: ClusterId, after: Option<LeaseId>) -> keys::LeasePage;

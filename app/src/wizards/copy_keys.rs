@@ -96,7 +96,16 @@ fn copy_request(
             let to_prefix = Some(to_prefix);
             plan_request(
                 OperationKind::CopyKeys,
-                &CopyKeysParams { cluster, from, prefix, to_prefix, mode, revision: None, destination_revision: None },
+                &CopyKeysParams {
+                    cluster,
+                    from,
+                    prefix,
+                    to_prefix,
+                    mode,
+                    allow_permanent: false,
+                    revision: None,
+                    destination_revision: None,
+                },
             )
         }
         Ok(_) => Err(errors),
@@ -132,7 +141,7 @@ fn form_view(
             <Select label="Cluster" name="cluster" value=form.to options=clusters error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/>
             <Field label="Destination prefix" name="to_prefix" verbatim=true mono=true value=form.to_prefix error=task.field_error("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
             <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=task.field_error("mode")/>
-            <p class="muted">"New keys are created without a lease."</p>
+            <p class="muted">"A key whose lease does not exist at the destination is skipped. The plan offers to create it without a lease."</p>
         </section>
     };
     wizard_form(task, fields.into_any(), move || request_plan(task, form.request(id.clone()), plan))

@@ -101,8 +101,14 @@ impl ImportWizard {
         let heading = format!("File to import into {}", view.name);
         let submit = prevent_default(move || {
             let Some((file, mode)) = self.selection() else { return };
-            let params =
-                ImportKeysParams { cluster: self.cluster.get_value(), file, mode, revision: None, prefix: None };
+            let params = ImportKeysParams {
+                cluster: self.cluster.get_value(),
+                file,
+                mode,
+                allow_permanent: false,
+                revision: None,
+                prefix: None,
+            };
             request_plan(plan_task, plan_request(OperationKind::ImportKeys, &params), self.plan);
         });
         let file = move || match self.selected.get() {

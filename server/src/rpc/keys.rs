@@ -106,9 +106,10 @@ impl Calls for RequestContext {
         cluster: ClusterId,
         id: KeyUndoId,
         accept_unknown_history: bool,
+        allow_permanent: bool,
     ) -> Result<keys::EditResult, Problem> {
         let permit = self.authorize_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
-        Ok(self.console.keys.undo_edit(&permit, &id, accept_unknown_history).await?)
+        Ok(self.console.keys.undo_edit(&permit, &id, accept_unknown_history, allow_permanent).await?)
     }
 
     async fn leases(&self, cluster: ClusterId, after: Option<LeaseId>) -> Result<keys::LeasePage, Problem> {

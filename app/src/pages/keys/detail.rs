@@ -9,6 +9,7 @@ mod delete_key;
 mod deleted_key;
 pub(super) mod draft;
 mod editor;
+pub(super) mod expired_lease;
 pub(super) mod facts;
 mod history;
 pub(super) mod key_watch;

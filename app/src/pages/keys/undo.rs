@@ -1,6 +1,7 @@
-//! Undoes a key edit, and asks before it recreates a key whose history is unknown.
+//! Undoes a key edit, and asks before it recreates a key whose history is unknown or whose lease is gone.
 
 use super::browser::KeyBrowser;
+use super::detail::expired_lease::expired_lease_note;
 use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
 use crate::components::forms::Button;
@@ -16,7 +17,8 @@ pub(super) struct Undo {
     browser: KeyBrowser,
     /// The dialog to close after a response.
     dialog: Option<RwSignal<bool>>,
-    last_request: StoredValue<Option<(KeyUndoId, Key)>>,
+    /// The last undo record and key, and whether the user accepted its unknown history.
+    last_request: StoredValue<Option<(KeyUndoId, Key, bool)>>,
 }
 
 impl Undo {
@@ -25,9 +27,14 @@ impl Undo {
     }
 
     pub(super) fn run(self, id: KeyUndoId, key: Key, accept_unknown_history: bool) {
+        self.send(id, key, accept_unknown_history, false);
+    }
+
+    fn send(self, id: KeyUndoId, key: Key, accept_unknown_history: bool, allow_permanent: bool) {
         self.task.run(move || async move {
-            let _ = self.last_request.try_set_value(Some((id.clone(), key.clone())));
-            let response = rpc::keys::undo_edit(self.browser.cluster(), id, accept_unknown_history).await?;
+            let _ = self.last_request.try_set_value(Some((id.clone(), key.clone(), accept_unknown_history)));
+            let response =
+                rpc::keys::undo_edit(self.browser.cluster(), id, accept_unknown_history, allow_permanent).await?;
             if let Some(open) = self.dialog {
                 let _ = open.try_set(false);
             }
@@ -39,7 +46,7 @@ impl Undo {
     pub(super) fn problem_view(self) -> AnyView {
         let unknown_history = self.task.field_error("accept_unknown_history");
         let question = move || {
-            let (id, key) = unknown_history.get().and(self.last_request.get_value())?;
+            let (id, key, _) = unknown_history.get().and(self.last_request.get_value())?;
             let name = key.to_string();
             let on_press = Callback::new(move |()| self.run(id.clone(), key.clone(), true));
             let view = view! {
@@ -47,6 +54,14 @@ impl Undo {
             };
             Some(view.boxed())
         };
-        view! { <ProblemBox problem=self.task.problem/>{move || question()} }.boxed()
+        let without_lease = Callback::new(move |()| {
+            if let Some((id, key, accept_unknown_history)) = self.last_request.get_value() {
+                self.send(id, key, accept_unknown_history, true);
+            }
+        });
+        let lease_error = self.task.field_error("allow_permanent");
+        let other_problem =
+            Signal::derive(move || self.task.problem.get().filter(|_| lease_error.with(Option::is_none)));
+        view! { <ProblemBox problem=other_problem/>{move || question()}{expired_lease_note(lease_error, without_lease)} }.boxed()
     }
 }

@@ -3,12 +3,13 @@
 //! The preview, the plan and the operation share these functions, so the operation does what the user reviewed. A key
 //! that already has the imported value is not written, which makes an import idempotent.
 
+use crate::LiveLeases;
 use crate::files::{
     EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, parse_stored_record,
 };
 use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
 use quorate_etcd::pager::reduced_limit;
-use quorate_etcd::{EtcdError, MemberClient, Pair};
+use quorate_etcd::{EtcdError, MemberClient, Pair, PutLease};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -123,9 +124,56 @@ pub async fn read_existing(
     Ok(existing)
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct ImportRules {
+    pub mode: ImportMode,
+    /// Keys that changed after this revision are not overwritten.
+    pub revision: Option<u64>,
+    /// Creates a key whose lease is gone without a lease, instead of skipping it.
+    pub allow_permanent: bool,
+}
+
+/// What an import does with one record.
+#[derive(Clone, Copy, Debug)]
+pub struct Decision {
+    pub action: ImportAction,
+    pub lease: PutLease,
+    /// The key is new, and its lease is gone.
+    pub lacks_lease: bool,
+    /// The key's current `mod_revision`, or 0.
+    pub mod_revision: i64,
+}
+
+/// Reads the current keys and leases, and returns one decision for each record.
+pub async fn decide_batch(
+    client: &MemberClient,
+    records: &[KeyRecord],
+    rules: ImportRules,
+    deadline: Duration,
+) -> Result<Vec<Decision>, EtcdError> {
+    let existing = read_existing(client, records, deadline).await?;
+    let (mut decisions, mut leases) = (Vec::new(), LiveLeases::default());
+    for record in records {
+        let pair = existing.get(record.key.as_bytes());
+        let action = decide(rules.mode, record, pair, rules.revision);
+        let lease = match pair {
+            None if action == ImportAction::Add => leases.restore(client, record.lease, deadline).await?,
+            Some(pair) if pair.lease != 0 => Some(PutLease::Keep),
+            _ => Some(PutLease::None),
+        };
+        decisions.push(Decision {
+            action: if lease.is_some() || rules.allow_permanent { action } else { ImportAction::Skip },
+            lease: lease.unwrap_or_default(),
+            lacks_lease: lease.is_none(),
+            mod_revision: pair.map_or(0, |pair| pair.mod_revision),
+        });
+    }
+    Ok(decisions)
+}
+
 /// Decides what an import in `mode` does with `record`, given the key's `existing` pair. A key that changed after
 /// `revision` is not overwritten.
-pub fn decide(mode: ImportMode, record: &KeyRecord, existing: Option<&Pair>, revision: Option<u64>) -> ImportAction {
+fn decide(mode: ImportMode, record: &KeyRecord, existing: Option<&Pair>, revision: Option<u64>) -> ImportAction {
     let Some(existing) = existing else {
         let deleted_since_export = mode == ImportMode::OnlyIfUnchanged && record.mod_revision.is_some();
         return if deleted_since_export { ImportAction::Skip } else { ImportAction::Add };
@@ -150,7 +198,7 @@ pub fn changed_after(pair: &Pair, revision: u64) -> bool {
     u64::try_from(pair.mod_revision).is_ok_and(|mod_revision| mod_revision > revision)
 }
 
-/// Converts a pair to a record. With `to`, replaces the key's prefix and drops the lease and revisions, which are
+/// Converts a pair to a record. With `to`, replaces the key's prefix and drops the revisions, which are
 /// meaningless at the destination.
 pub fn record_with_replaced_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyRecord {
     let record = KeyRecord::from(pair);
@@ -158,7 +206,8 @@ pub fn record_with_replaced_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -
         None => record,
         Some(to) => {
             let suffix = record.key.0.get(prefix.0.len()..).unwrap_or_default();
-            KeyRecord { key: Key([to.as_bytes(), suffix].concat()), value: record.value, ..KeyRecord::default() }
+            let key = Key([to.as_bytes(), suffix].concat());
+            KeyRecord { key, value: record.value, lease: record.lease, ..KeyRecord::default() }
         }
     }
 }
@@ -271,10 +320,11 @@ mod tests {
     }
 
     #[test]
-    fn copy_replaces_the_prefix_and_drops_lease_and_revisions() {
+    fn copy_replaces_the_prefix_and_keeps_the_lease_but_no_revisions() {
         let pair = || Pair { key: b"/a/x".to_vec(), lease: 9, ..existing("v", 7) };
         let copy = record_with_replaced_prefix(pair(), &Key::raw("/a/"), Some(&Key::raw("/b/c/")));
-        assert!(copy == KeyRecord { key: Key::raw("/b/c/x"), value: b"v".to_vec(), ..KeyRecord::default() });
+        let lease = Some(quorate_domain::LeaseId(9));
+        assert!(copy == KeyRecord { key: Key::raw("/b/c/x"), value: b"v".to_vec(), lease, ..KeyRecord::default() });
         assert!(record_with_replaced_prefix(pair(), &Key::raw("/a/"), None) == KeyRecord::from(pair()));
     }
 

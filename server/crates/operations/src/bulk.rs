@@ -11,12 +11,14 @@ use crate::steps::ReversibleActions;
 use quorate_domain::KeyFileId;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{ImportAction, ImportMode, KUBERNETES_PREFIX, Key};
+use quorate_domain::keys::{ImportAction, KUBERNETES_PREFIX, Key};
+use quorate_domain::operations::acceptance::PERMANENT_KEYS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
+use quorate_domain::plural::pluralize;
 use quorate_etcd::MemberClient;
 use quorate_keys::RangeReader;
-use quorate_keys::bulk::{self, decide, invalid_reason, oversize_warning};
+use quorate_keys::bulk::{self, Decision, ImportRules, invalid_reason, oversize_warning};
 use quorate_keys::files::{KeyRecord, with_record_number};
 use secrecy::ExposeSecret;
 use serde_json::Value;
@@ -51,6 +53,8 @@ pub(crate) struct ImportForecast {
     pub changes: u64,
     pub unchanged: u64,
     pub skipped: u64,
+    /// The skipped keys whose lease is gone.
+    pub without_lease: u64,
     /// Describes the first record that cannot be written: its line or record number, and the reason.
     pub invalid: Option<String>,
     /// The first record to be written that exceeds etcd's default request size.
@@ -149,8 +153,7 @@ impl Planner {
         &self,
         cluster: &ClusterTarget,
         origin: &RecordOrigin,
-        mode: ImportMode,
-        revision: Option<u64>,
+        rules: ImportRules,
     ) -> Result<ImportForecast, CallError> {
         let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
         let mut records = RecordBatches::open(self, origin).await?;
@@ -162,10 +165,10 @@ impl Planner {
             && let Some(batch) = records.next().await?
         {
             forecast.records = forecast.records.max(records.count);
-            let existing = bulk::read_existing(&client, &batch, REQUEST_TIMEOUT).await?;
-            for record in &batch {
+            let decisions = bulk::decide_batch(&client, &batch, rules, REQUEST_TIMEOUT).await?;
+            for (record, decision) in batch.iter().zip(decisions) {
                 bytes += (record.key.0.len() + record.value.len()) as u64;
-                forecast.add_record(record, decide(mode, record, existing.get(record.key.as_bytes()), revision));
+                forecast.add_record(record, decision);
             }
         }
         Ok(forecast)
@@ -173,7 +176,9 @@ impl Planner {
 }
 
 impl ImportForecast {
-    fn add_record(&mut self, record: &KeyRecord, outcome: ImportAction) {
+    fn add_record(&mut self, record: &KeyRecord, decision: Decision) {
+        let outcome = decision.action;
+        self.without_lease += u64::from(decision.lacks_lease && outcome == ImportAction::Skip);
         self.scanned += 1;
         if self.invalid.is_none() {
             self.invalid = invalid_reason(record).map(|reason| record_error_message(record, self.scanned, &reason));
@@ -214,6 +219,12 @@ impl ImportForecast {
         let message =
             if summary.is_empty() { "no keys".to_owned() } else { format!("{scan_note}{}", summary.join(", ")) };
         let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
+        if self.without_lease > 0 {
+            let keys = pluralize(self.without_lease, "key");
+            let message = format!("{scan_note}{keys} with an expired or unknown lease will be skipped");
+            let advice = "To create such keys without a lease, set allow_permanent. They then never expire";
+            checks.push(Check::new(PERMANENT_KEYS.check, "", Verdict::Warn, message, advice));
+        }
         if let Some(summary) = &self.invalid {
             let advice = "Remove or rename the key, then review the plan again";
             checks.push(Check::new("fit", "", Verdict::Fail, summary.clone(), advice));

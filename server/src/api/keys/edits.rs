@@ -160,6 +160,9 @@ pub struct UndoQuery {
     /// Recreate a deleted key even if etcd's history no longer shows whether another client wrote it in the meantime.
     #[serde(default)]
     pub accept_unknown_history: bool,
+    /// Recreate a deleted key without a lease if its lease has expired. The key then never expires.
+    #[serde(default)]
+    pub allow_permanent: bool,
 }
 
 /// Undo a key change
@@ -179,5 +182,7 @@ pub async fn undo_key_edit(
     Params(query): Params<UndoQuery>,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit::<act::WriteKeys>(&caller.0, Scope::Cluster(id)).await?;
-    Ok(edit_response(state.console.keys.undo_edit(&permit, &undo, query.accept_unknown_history).await?))
+    Ok(edit_response(
+        state.console.keys.undo_edit(&permit, &undo, query.accept_unknown_history, query.allow_permanent).await?,
+    ))
 }

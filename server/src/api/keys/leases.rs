@@ -81,7 +81,8 @@ pub async fn keep_lease_alive(
 
 /// Revoke a lease
 ///
-/// Deletes the attached keys. Their values are saved for seven days in a key file that you can import.
+/// Deletes the attached keys. Their values are saved for seven days in a key file that you can import with
+/// `allow_permanent`.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/leases/{lease}", tag = "leases",
     params(("id" = ClusterId, Path), ("lease" = LeaseId, Path)), responses((status = 204)))]
 pub async fn revoke_lease(

@@ -3,6 +3,7 @@
 //! The banner is shown on every tab, and offers to restore the last viewed version until that version is compacted. The
 //! restore fails if the key has been recreated.
 
+use super::expired_lease::expired_lease_note;
 use super::history::restore;
 use super::selected_key::{KeyTab, SelectedKey, conflict_error};
 use crate::components::RequestTask;
@@ -19,10 +20,10 @@ pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     let last_viewed = selected.view.with_untracked(|view| view.as_ref().map(|view| view.meta.mod_revision));
     let can_write = selected.may(Action::WriteKeys);
     let task = RequestTask::new();
-    let on_restore = Callback::new(move |()| {
+    let run = move |allow_permanent: bool| {
         let Some(revision) = last_viewed else { return };
         task.run(move || async move {
-            match restore(selected, revision, JsonU64(0)).await? {
+            match restore(selected, revision, JsonU64(0), allow_permanent).await? {
                 EditOutcome::Done => Ok(()),
                 EditOutcome::Conflict => {
                     if selected.is_still_selected() {
@@ -32,7 +33,8 @@ pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
                 }
             }
         });
-    });
+    };
+    let on_restore = Callback::new(move |()| run(false));
     let restore = last_viewed.filter(|_| can_write).map(|_| {
         view! { <Button label="Restore key" variant=ButtonVariant::Primary busy=task.busy on_press=on_restore/> }
     });
@@ -44,8 +46,9 @@ pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
                 {restore}
                 <Button label="View history" on_press=history/>
             </div>
-            <ProblemBox problem=task.problem/>
+            <ProblemBox problem=task.general_error()/>
         </Note>
+        {expired_lease_note(task.field_error("allow_permanent"), Callback::new(move |()| run(true)))}
     }
     .boxed()
 }

@@ -24,6 +24,8 @@ pub(crate) struct ValueDraft {
     pub(crate) syntax: RwSignal<String>,
     pub(crate) lease: RwSignal<String>,
     pub(crate) lease_id: RwSignal<String>,
+    /// The lease that the key last had. A key that is deleted during the edit is recreated with it.
+    pub(crate) last_lease: StoredValue<Option<LeaseId>>,
     /// Set if a save conflicted with a concurrent change.
     pub(crate) conflict: RwSignal<Option<WriteConflict>>,
 }
@@ -55,6 +57,7 @@ impl ValueDraft {
             syntax: RwSignal::new(default_syntax(view, encoding).to_owned()),
             lease: RwSignal::new("keep".to_owned()),
             lease_id: RwSignal::new(String::new()),
+            last_lease: StoredValue::new(view.meta.lease),
             conflict: RwSignal::new(None),
         }
     }
@@ -76,6 +79,11 @@ impl ValueDraft {
     /// Makes the saved input the new base at `revision`. Returns whether the user has made further changes since the
     /// save was sent.
     pub(crate) fn rebase(self, (text, lease): DraftInput, revision: JsonU64) -> bool {
+        match parse_lease_choice(&lease[0]) {
+            LeaseChoice::Keep => {}
+            LeaseChoice::Drop => self.last_lease.set_value(None),
+            LeaseChoice::Set => self.last_lease.set_value(parse_nonzero_lease_id(&lease[1]).ok()),
+        }
         if self.input().1 == lease {
             self.lease.set("keep".to_owned());
         }
@@ -94,6 +102,7 @@ impl ValueDraft {
         let choice = parse_lease_choice(&self.lease.get_untracked());
         let lease_id = match choice {
             LeaseChoice::Set => Some(parse_nonzero_lease_id(&self.lease_id.get_untracked())?),
+            LeaseChoice::Keep if self.expected_revision.get_untracked().0 == 0 => self.last_lease.get_value(),
             _ => None,
         };
         let value = normalize_value(untrack(|| self.text_with_line_endings()), self.encoding);
@@ -103,7 +112,7 @@ impl ValueDraft {
             value,
             encoding: self.encoding,
             syntax,
-            lease: Some(choice),
+            lease: Some(if lease_id.is_some() { LeaseChoice::Set } else { choice }),
             lease_id,
         })
     }
@@ -191,6 +200,24 @@ mod tests {
             assert_eq!(draft.text.get_untracked(), "a=1\nb=2\n");
             draft.text.set("a=1\nb=3\nc=4\n".into());
             assert_eq!(draft.to_request(view.key, Syntax::Any).expect("a request").value, "a=1\r\nb=3\r\nc=4\r\n");
+        });
+    }
+
+    #[test]
+    fn key_that_is_deleted_during_the_edit_is_recreated_with_its_lease() {
+        Owner::new().with(|| {
+            let mut view = sample::key_value("/lock", "a");
+            (view.meta.lease, view.meta.mod_revision) = (Some(LeaseId(9)), JsonU64(5));
+            let draft = ValueDraft::new(&view, Encoding::Text);
+            let lease = || {
+                let request = draft.to_request(view.key.clone(), Syntax::Any).expect("a request");
+                (request.lease, request.lease_id)
+            };
+            assert_eq!(lease(), (Some(LeaseChoice::Keep), None));
+            draft.expected_revision.set(JsonU64(0));
+            assert_eq!(lease(), (Some(LeaseChoice::Set), Some(LeaseId(9))));
+            draft.lease.set("drop".into());
+            assert_eq!(lease(), (Some(LeaseChoice::Drop), None));
         });
     }
 

@@ -3,6 +3,7 @@
 //! The tab shows where the history ends, because etcd discards revisions before the last compaction. Restoring a
 //! version is a conditional write: the key must still match the newest row, even if that row is a deletion.
 
+use super::expired_lease::expired_lease_note;
 use super::selected_key::{SelectedKey, conflict_error};
 use super::value;
 use crate::components::RequestTask;
@@ -211,9 +212,10 @@ pub(crate) async fn restore(
     selected: SelectedKey,
     revision: JsonU64,
     expected_revision: JsonU64,
+    allow_permanent: bool,
 ) -> Result<EditOutcome, AppError> {
     let key = selected.name();
-    let restore = RestoreKey { key: key.clone(), revision, expected_revision };
+    let restore = RestoreKey { key: key.clone(), revision, expected_revision, allow_permanent };
     let response = rpc::keys::restore_key(selected.browser.cluster(), restore).await?;
     if response.outcome == EditOutcome::Done {
         let message = format!("Restored {key} to its value at rev {}.", format::count(revision.0));
@@ -229,12 +231,12 @@ fn restore_dialog(
     task: RequestTask,
 ) -> AnyView {
     let open = dialog_open_signal(revision_to_restore);
-    let on_confirm = Callback::new(move |()| {
+    let run = move |allow_permanent: bool| {
         let Some(revision) = revision_to_restore.get_untracked() else { return };
         let expected_revision = current_revision();
         task.run(move || async move {
             let key = selected.name();
-            let outcome = restore(selected, revision, expected_revision).await?;
+            let outcome = restore(selected, revision, expected_revision, allow_permanent).await?;
             let _ = open.try_set(false);
             match outcome {
                 EditOutcome::Done => Ok(()),
@@ -244,7 +246,8 @@ fn restore_dialog(
                 }
             }
         });
-    });
+    };
+    let (on_confirm, without_lease) = (Callback::new(move |()| run(false)), Callback::new(move |()| run(true)));
     let title = Signal::derive(move || {
         let revision = revision_to_restore.get().map(|revision| format::count(revision.0));
         format!("Restore the value from rev {}?", revision.unwrap_or_default())
@@ -252,6 +255,7 @@ fn restore_dialog(
     view! {
         <ConfirmDialog open=open title=title confirm_label="Restore" variant=ButtonVariant::Primary task=task on_confirm=on_confirm>
             <p>"The console keeps the current value for a limited time so that you can undo the restore."</p>
+            {expired_lease_note(task.field_error("allow_permanent"), without_lease)}
         </ConfirmDialog>
     }
     .into_any()

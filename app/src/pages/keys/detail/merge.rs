@@ -5,6 +5,7 @@
 
 use super::changes::changed_parts;
 use super::draft::{ValueDraft, WriteConflict};
+use super::expired_lease::expired_lease_note;
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
 use crate::components::RequestTask;
@@ -50,6 +51,10 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     };
     let save_validated = Callback::new(move |()| overwrite(draft.selected_syntax()));
     let save_unvalidated = Callback::new(move |()| overwrite(Syntax::Any));
+    let save_without_lease = Callback::new(move |()| {
+        draft.lease.set("drop".to_owned());
+        overwrite(draft.selected_syntax());
+    });
     let keep_theirs = Callback::new(move |()| {
         selected.draft.set(None);
         selected.browser.on_key_changed(&selected.name());
@@ -83,6 +88,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
             {merge_controls}
             {value_editor("Merged", "", draft.text, syntax, value_error)}
             <ProblemBox problem=task.general_error()/>
+            {deleted.then(|| expired_lease_note(task.field_error("lease_id"), save_without_lease))}
             <div class="form-actions key-actions">
                 <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=has_conflicts on_press=save_validated/>
                 {move || save_anyway()}

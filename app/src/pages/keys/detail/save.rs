@@ -113,6 +113,7 @@ async fn on_conflict(selected: SelectedKey, draft: ValueDraft, response: &EditRe
     let conflict = match theirs {
         None => WriteConflict { theirs: None, encoding: draft.encoding, revision: JsonU64(0) },
         Some((theirs, encoding)) => {
+            let _ = draft.last_lease.try_set_value(theirs.meta.lease);
             // Use the concurrent writer's line endings, in case that writer changed them.
             if let Some(ending) = LineEnding::detect(&theirs.text).filter(|_| theirs.text.contains('\n')) {
                 let _ = draft.line_ending.try_set(ending);

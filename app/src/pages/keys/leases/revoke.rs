@@ -13,8 +13,8 @@ use quorate_domain::keys::Lease;
 /// The number of attached keys above which the user must type the key count to confirm.
 const MAX_KEYS_WITHOUT_CONFIRMATION: u64 = 10;
 
-const RECOVERY_HINT: &str = "The keys are saved for 7 days on the Keys tab, under “Import / export”, “Saved files…”. Import that file to \
- restore them without a lease.";
+const RECOVERY_HINT: &str = "The keys are saved for 7 days on the Keys tab, under “Import / export”, “Saved files…”. To restore them, \
+ import that file and select “Create these keys without a lease”.";
 
 /// Renders the dialog, which is open while a lease is selected for revocation.
 pub(super) fn dialog(state: LeasesPageState) -> AnyView {

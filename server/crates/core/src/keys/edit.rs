@@ -16,10 +16,10 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_domain::keys::{
     DeleteKey, EditOutcome, EditResult, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, MoveKey, PutKey, RestoreKey, Syntax,
 };
-use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Scope};
+use quorate_domain::{Action, ClusterId, LeaseId, Problem, ProblemKind, Scope};
 use quorate_etcd::{GuardedTxn, Pair, PutLease, Write};
-use quorate_keys::forms;
-use read::to_etcd_revision;
+use quorate_keys::{LiveLeases, forms};
+use read::{REQUEST_TIMEOUT, meta_of, to_etcd_revision};
 use send::Edit;
 
 /// The permit for the source key of a copy or rename.
@@ -49,8 +49,8 @@ impl Keys {
         self.send_edit(edit).await
     }
 
-    /// Restores the permit's key to its value at a revision. An existing key keeps its lease, and a recreated key has
-    /// none.
+    /// Restores the permit's key to its value at a revision. An existing key keeps its lease, and a recreated key gets
+    /// the lease that it had.
     ///
     /// Fails with `Invalid` at `revision` if the key did not exist at that revision.
     pub async fn restore_key(
@@ -73,11 +73,38 @@ impl Keys {
         let Some(historical) = historical else {
             return Err(Problem::field("revision", format!("The key did not exist at revision {revision}")).into());
         };
-        let lease = if before.is_some() { PutLease::Keep } else { PutLease::None };
+        let lease = match before {
+            Some(_) => PutLease::Keep,
+            None => self.lease_for_recreation(cluster, meta_of(&historical).lease, restore.allow_permanent).await?,
+        };
         let mut edit =
             Self::build_put_edit(permit.actor(), cluster, "key.restore", key, before, (historical.value, lease));
         edit.detail = format!("as of revision {revision}");
         self.send_edit(edit).await
+    }
+
+    /// The lease for a key that had `lease`, or `None` if that lease is gone.
+    pub(super) async fn live_lease(
+        &self,
+        cluster: &ClusterId,
+        lease: Option<LeaseId>,
+    ) -> Result<Option<PutLease>, CoreError> {
+        let request = async |client| LiveLeases::default().restore(&client, lease, REQUEST_TIMEOUT).await;
+        self.read_with_failover(cluster, request).await
+    }
+
+    /// Fails with `Conflict` at `allow_permanent` if the key would lose its lease unasked.
+    pub(super) async fn lease_for_recreation(
+        &self,
+        cluster: &ClusterId,
+        lease: Option<LeaseId>,
+        allow_permanent: bool,
+    ) -> Result<PutLease, CoreError> {
+        self.live_lease(cluster, lease).await?.or(allow_permanent.then_some(PutLease::None)).ok_or_else(|| {
+            let problem = Problem::field("allow_permanent", "The key's lease has expired or cannot be used");
+            let detail = "Without a lease, the key would never expire. Nothing was changed.";
+            Problem { kind: ProblemKind::Conflict, ..problem }.with_detail(detail).into()
+        })
     }
 
     /// Deletes the permit's key if it still has the expected mod revision.
@@ -331,7 +358,6 @@ fn requested_lease(put: &PutKey, exists: bool) -> Result<PutLease, CoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::LeaseId;
     use quorate_domain::json_u64::JsonU64;
 
     fn put(value: &str) -> PutKey {

@@ -106,8 +106,8 @@ impl Keys {
         Ok(lease_view(reply, &visible, MAX_KEYS_IN_LIST))
     }
 
-    /// Revokes a lease, which deletes its keys. Their values are first saved in a key export; importing it recreates
-    /// them without a lease.
+    /// Revokes a lease, which deletes its keys. Their values are first saved in a key export; importing it with
+    /// `allow_permanent` recreates them without a lease.
     ///
     /// Requires permission to delete all attached keys. Fails with `Conflict` if there is no space for the file or the
     /// attached keys change in the meantime. An `Unreachable` error says whether the lease was revoked.

@@ -65,11 +65,11 @@ impl Keys {
                 }
             }
             for batch in bulk::batches(valid) {
-                let request = async |client| bulk::read_existing(&client, &batch, REQUEST_TIMEOUT).await;
-                let existing = self.read_with_failover(cluster, request).await?;
-                for record in batch {
-                    let change = bulk::decide(query.mode, &record, existing.get(record.key.as_bytes()), None);
-                    preview.add_change(positions.pop_front().unwrap_or(next), record, change);
+                let rules = bulk::ImportRules { mode: query.mode, revision: None, allow_permanent: false };
+                let request = async |client| bulk::decide_batch(&client, &batch, rules, REQUEST_TIMEOUT).await;
+                let decisions = self.read_with_failover(cluster, request).await?;
+                for (record, decision) in batch.into_iter().zip(decisions) {
+                    preview.add_change(positions.pop_front().unwrap_or(next), record, decision.action);
                 }
                 if preview.stopped_at_full_list() {
                     return Ok(preview.result);

@@ -5,12 +5,11 @@
 //!
 //! A missing key has no revision to compare, so only etcd's history shows whether it was recreated and deleted again.
 
-use super::edit::read::{REQUEST_TIMEOUT, meta_of, to_etcd_revision};
+use super::edit::read::{meta_of, to_etcd_revision};
 use super::edit::send::Edit;
 use super::history::LastChange;
 use crate::error::CoreError;
 use crate::keys::Keys;
-use crate::keys::client::etcd_error_to_problem;
 use crate::permit::{Permit, act};
 use quorate_domain::ids::KeyUndoId;
 use quorate_domain::keys::{EditResult, KeyMeta, KeyUndo};
@@ -46,6 +45,7 @@ impl Keys {
         permit: &Permit<act::WriteKeys>,
         id: &KeyUndoId,
         accept_unknown_history: bool,
+        allow_permanent: bool,
     ) -> Result<EditResult, CoreError> {
         let cluster = permit.cluster()?;
         let record = self.store.key_undo(id, self.clock.now()).await?.filter(|record| record.cluster == *cluster);
@@ -86,7 +86,7 @@ impl Keys {
                 return self.conflict_response(key_permit.actor(), cluster, key, revision, note.to_owned()).await;
             }
         }
-        let edit = self.build_undo_edit(&key_permit, cluster, &record, current).await?;
+        let edit = self.build_undo_edit(&key_permit, cluster, &record, current, allow_permanent).await?;
         self.send_edit(edit).await
     }
 
@@ -96,8 +96,20 @@ impl Keys {
         cluster: &ClusterId,
         record: &UndoRecord,
         before: Option<Pair>,
+        allow_permanent: bool,
     ) -> Result<Edit, CoreError> {
-        let (lease, note) = self.lease_to_restore(cluster, &record.undo.before, before.as_ref()).await?;
+        let previous = record.undo.before.lease;
+        let (lease, note) = match &before {
+            None => (self.lease_for_recreation(cluster, previous, allow_permanent).await?, ""),
+            Some(current) if meta_of(current).lease == previous => (PutLease::Keep, ""),
+            Some(_) => match self.live_lease(cluster, previous).await? {
+                Some(lease) => (lease, ""),
+                None => (
+                    PutLease::Keep,
+                    "The key's previous lease has expired or cannot be used, so only its value was restored.",
+                ),
+            },
+        };
         let value_and_lease = (record.value.as_bytes().to_vec(), lease);
         let mut edit =
             Self::build_put_edit(permit.actor(), cluster, "key.restore", &record.undo.key, before, value_and_lease);
@@ -108,32 +120,6 @@ impl Keys {
         edit.undoes = Some(record.undo.id.clone());
         edit.note = note.to_owned();
         Ok(edit)
-    }
-
-    /// Returns the key's previous lease if it is still alive. Otherwise returns no lease and a note for the user.
-    async fn lease_to_restore(
-        &self,
-        cluster: &ClusterId,
-        previous: &KeyMeta,
-        current: Option<&Pair>,
-    ) -> Result<(PutLease, &'static str), CoreError> {
-        let Some(lease) = previous.lease.map(|id| id.0.cast_signed()) else { return Ok((PutLease::None, "")) };
-        if current.is_some_and(|pair| pair.lease == lease) {
-            return Ok((PutLease::Keep, ""));
-        }
-        let client = self.key_client(cluster).await?;
-        Ok(match client.member().lease(lease, false, REQUEST_TIMEOUT).await {
-            Ok(reply) if reply.ttl > 0 => (PutLease::Id(lease), ""),
-            Ok(_) => {
-                (PutLease::None, "The key's previous lease has expired or was revoked, so the key now has no lease.")
-            }
-            // The lease has keys that the console's etcd user cannot access.
-            Err(error) if error.is_denied() => (
-                PutLease::None,
-                "The console's etcd user cannot access the key's previous lease, so the key now has no lease.",
-            ),
-            Err(error) => return Err(etcd_error_to_problem(error)),
-        })
     }
 
     /// Deletes the undo record of a change that was never applied, and returns the error for the user.

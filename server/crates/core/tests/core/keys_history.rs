@@ -51,7 +51,12 @@ async fn key_history_lists_changes_across_deletions_back_to_the_compacted_revisi
     let deleted_at = fixture.delete("/a", revisions[4]).await.revision.0;
     let page = fixture.history("/a", None, 3).await;
     assert_eq!(page.changes.iter().map(|c| c.revision.0).collect::<Vec<_>>(), [deleted_at, revisions[4], revisions[3]]);
-    let restore = RestoreKey { key: Key::raw("/a"), revision: JsonU64(revisions[1]), expected_revision: JsonU64(0) };
+    let restore = RestoreKey {
+        key: Key::raw("/a"),
+        revision: JsonU64(revisions[1]),
+        allow_permanent: false,
+        expected_revision: JsonU64(0),
+    };
     let restored = fixture.console.keys.restore_key(&fixture.key_permit("/a").await, &restore).await.unwrap();
     assert_eq!((restored.outcome, fixture.bytes("/a").await), (EditOutcome::Done, Some(b"2".to_vec())));
     let absent = RestoreKey { revision: JsonU64(deleted_at), expected_revision: restored.revision, ..restore.clone() };

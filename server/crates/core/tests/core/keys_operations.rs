@@ -1,17 +1,32 @@
 //! Bulk key operations against real etcd processes: saved previous values, changes, rollback, and skipping keys that
 //! were modified concurrently.
 
-use crate::support::{Fixture, actor, assert_field_error};
+use crate::support::keys::{export_query, value_query};
+use crate::support::{Fixture, actor, assert_field_error, expect_problem};
+use futures::TryStreamExt;
+use quorate_core::keys::{ExportQuery, FileFormat};
 use quorate_core::{Actor, act};
-use quorate_domain::keys::{Key, KeyRule, KeySettings};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyRule, KeySearch, KeySettings, RestoreKey};
 use quorate_domain::operations::plan::{PlanView, StartOutcome};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationState, StepState};
 use quorate_domain::{OperationId, ProblemKind, Role, Scope};
-use quorate_etcd::Range;
+use quorate_etcd::{GuardedTxn, PutLease, Range, Write};
 use quorate_keys::bulk::BATCH_KEYS;
 use quorate_testkit::etcd::{CALL_TIMEOUT, SETTLE_TIMEOUT};
 use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
+
+impl Fixture {
+    /// Writes `key` with a new lease, and returns the lease.
+    async fn put_leased(&self, key: &str) -> i64 {
+        let client = self.etcd.client(0);
+        let lease = client.grant_lease(600, CALL_TIMEOUT).await.unwrap();
+        let writes = vec![Write::Put { key: key.into(), value: b"x".to_vec(), lease: PutLease::Id(lease) }];
+        client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, CALL_TIMEOUT).await.unwrap();
+        lease
+    }
+}
 
 async fn start(fixture: &Fixture, plan: &PlanView) -> OperationId {
     match fixture.start(&Actor::cli(), plan, "").await.unwrap() {
@@ -191,6 +206,115 @@ async fn copying_keys_to_another_prefix_saves_the_overwritten_values() {
         reasons.contains(&("before copy_keys".into(), 1)) && reasons.contains(&("taken by".into(), 120)),
         "{reasons:?}"
     );
+}
+
+#[tokio::test]
+async fn imported_and_copied_keys_keep_a_live_lease_and_become_permanent_only_on_request() {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    let live = fixture.put_leased("/app/leader").await;
+    let expired = fixture.put_leased("/app/lock").await;
+    let lease_of = async |key: &str| fixture.get(key).await.map(|pair| pair.lease);
+    let plan = async |kind, params: &Value| fixture.plan(&Actor::cli(), kind, params.clone()).await.unwrap();
+    let revision = fixture.revision().await.to_string();
+
+    run_to_completion(&fixture, &fixture.plan_delete(&Actor::cli()).await).await;
+    fixture.etcd.client(0).revoke_lease(expired, CALL_TIMEOUT).await.unwrap();
+    let import = json!({"cluster": fixture.id, "file": fixture.key_files().await[0].id, "mode": "skip"});
+    let copy = json!({
+        "cluster": fixture.id, "from": fixture.id, "prefix": "/app/", "to_prefix": "/copy/", "mode": "skip",
+        "revision": revision,
+    });
+
+    for (kind, mut params, prefix) in [("import_keys", import, "/app"), ("copy_keys", copy, "/copy")] {
+        let (leader, lock) = (format!("{prefix}/leader"), format!("{prefix}/lock"));
+        let reviewed = plan(kind, &params).await;
+        let counts_it = |text: &str| text.contains("1 key with an expired") || text.contains("(1 with an expired");
+        assert!(reviewed.checks.iter().any(|check| counts_it(&check.message)), "{:?}", reviewed.checks);
+        let output = run_to_completion(&fixture, &reviewed).await.output;
+        assert!(output.iter().any(|line| counts_it(&line.text)), "{output:?}");
+        assert_eq!((lease_of(&leader).await, lease_of(&lock).await), (Some(live), None), "{kind}");
+
+        params["allow_permanent"] = json!(true);
+        run_to_completion(&fixture, &plan(kind, &params).await).await;
+        assert_eq!((lease_of(&leader).await, lease_of(&lock).await), (Some(live), Some(0)), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn restored_key_keeps_a_live_lease_and_becomes_permanent_only_on_request() {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    let lease = fixture.put_leased("/lock").await;
+    let revision = fixture.revision().await;
+    let restore = async |allow_permanent| {
+        let request = RestoreKey {
+            key: Key::raw("/lock"),
+            revision: revision.into(),
+            expected_revision: JsonU64(0),
+            allow_permanent,
+        };
+        fixture.console.keys.restore_key(&fixture.key_permit("/lock").await, &request).await
+    };
+    let lease_of_key = async || fixture.get("/lock").await.map(|pair| pair.lease);
+
+    fixture.delete("/lock", revision).await;
+    restore(false).await.unwrap();
+    assert_eq!(lease_of_key().await, Some(lease));
+
+    fixture.etcd.client(0).revoke_lease(lease, CALL_TIMEOUT).await.unwrap();
+    assert!(expect_problem(restore(false).await).message_for("allow_permanent").is_some());
+    assert_eq!(lease_of_key().await, None);
+    restore(true).await.unwrap();
+    assert_eq!(lease_of_key().await, Some(0));
+}
+
+#[tokio::test]
+async fn undone_deletion_keeps_a_live_lease_and_makes_a_key_permanent_only_on_request() {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    let lease = fixture.put_leased("/lock").await;
+    let delete = async || fixture.delete("/lock", fixture.revision().await).await.undo.unwrap();
+    let lease_of_key = async || fixture.get("/lock").await.map(|pair| pair.lease);
+    fixture.undo(&delete().await).await.unwrap();
+    assert_eq!(lease_of_key().await, Some(lease));
+
+    let undo = delete().await;
+    fixture.etcd.client(0).revoke_lease(lease, CALL_TIMEOUT).await.unwrap();
+    assert!(expect_problem(fixture.undo(&undo).await).message_for("allow_permanent").is_some());
+    assert_eq!(lease_of_key().await, None);
+    fixture.console.keys.undo_edit(&fixture.permit().await, &undo, false, true).await.unwrap();
+    assert_eq!(lease_of_key().await, Some(0));
+}
+
+#[tokio::test]
+async fn secrets_are_masked_under_any_kubernetes_prefix() {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    let secret = "/kubernetes.io/secrets/shop/db";
+    fixture.put(secret, "hush").await;
+    fixture.put("/kubernetes.io/pods/shop/db", "hush").await;
+    let keys = &fixture.console.keys;
+
+    let view = keys.value(&fixture.key_permit(secret).await, &value_query(secret, false)).await.unwrap();
+    assert!(view.masked && view.text.is_empty());
+
+    let search = KeySearch { pattern: "hush".into(), ..KeySearch::default() };
+    let page = keys.search_values(&fixture.permit().await, &search).await.unwrap();
+    let hits: Vec<String> = page.hits.iter().map(|hit| hit.key.to_string()).collect();
+    assert!(hits == ["/kubernetes.io/pods/shop/db"] && page.note.contains("masked"), "{page:?}");
+
+    let export = async |reveal| {
+        let query = ExportQuery { reveal, ..export_query("/kubernetes.io/", FileFormat::Ndjson) };
+        keys.export_keys(&fixture.key_permit("/kubernetes.io/").await, &query).await
+    };
+    assert_field_error(&expect_problem(export(None).await.map(drop)), "reveal", "1 masked key");
+    let file = String::from_utf8(export(Some(false)).await.unwrap().parts.try_concat().await.unwrap()).unwrap();
+    assert!(file.contains("/pods/") && !file.contains("/secrets/"), "{file}");
+
+    let copy = async |prefix: &str| {
+        let params =
+            json!({"cluster": fixture.id, "from": fixture.id, "prefix": prefix, "to_prefix": "/old/", "mode": "skip"});
+        fixture.plan(&Actor::cli(), "copy_keys", params).await
+    };
+    assert_field_error(&copy("/kubernetes.io/secrets/").await.unwrap_err(), "to_prefix", "has masked values");
+    assert!(copy("/kubernetes.io/").await.is_ok(), "the copies are masked too");
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ async fn undo_applies_only_while_the_key_is_unchanged() {
     assert_eq!((conflict.outcome, conflicting_value(&conflict)), (EditOutcome::Conflict, Some("somebody else's")));
     let other_cluster_permit =
         fixture.console.auth.permit(&Actor::cli(), Scope::Cluster(ClusterId::from_random([9; 10]))).await;
-    let result = fixture.console.keys.undo_edit(&other_cluster_permit.unwrap(), &deleted, false).await;
+    let result = fixture.console.keys.undo_edit(&other_cluster_permit.unwrap(), &deleted, false, false).await;
     assert_eq!(expect_problem(result).kind, ProblemKind::NotFound);
 }
 
@@ -53,7 +53,10 @@ async fn deletion_is_not_undone_after_another_client_wrote_and_deleted_the_key()
 
     // The first deletion is compacted, but the second is still known.
     fixture.compact(rewritten_at).await;
-    assert_eq!(fixture.console.keys.undo_edit(&permit, &undo, true).await.unwrap().outcome, EditOutcome::Conflict);
+    assert_eq!(
+        fixture.console.keys.undo_edit(&permit, &undo, true, false).await.unwrap().outcome,
+        EditOutcome::Conflict
+    );
     assert_eq!(fixture.bytes("/u").await, None);
 }
 
@@ -70,7 +73,7 @@ async fn compacted_deletion_is_undone_only_if_the_caller_accepts_the_unknown_his
         assert_eq!(fixture.bytes("/u").await, None);
     }
 
-    fixture.console.keys.undo_edit(&fixture.permit().await, &undo, true).await.unwrap();
+    fixture.console.keys.undo_edit(&fixture.permit().await, &undo, true, false).await.unwrap();
     assert_eq!(fixture.value("/u").await.as_deref(), Some("saved"));
 }
 

@@ -70,6 +70,9 @@ pub struct ImportKeysParams {
     pub file: KeyFileId,
     /// How existing keys are handled.
     pub mode: ImportMode,
+    /// Create keys whose lease has expired or is unknown without a lease, instead of skipping them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_permanent: bool,
     /// Keys modified after this revision are not changed. Set by the plan.
     #[serde(default)]
     pub revision: Option<JsonU64>,
@@ -94,6 +97,9 @@ pub struct CopyKeysParams {
     pub to_prefix: Option<Key>,
     /// How existing keys are handled.
     pub mode: ImportMode,
+    /// Create keys whose lease does not exist at the destination without a lease, instead of skipping them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_permanent: bool,
     /// The revision of the source cluster to copy. Set by the plan.
     #[serde(default)]
     pub revision: Option<JsonU64>,
@@ -189,7 +195,7 @@ pub enum ImportAction {
     Change,
     /// None: the key already has this value.
     Same,
-    /// Skip the key, which exists with a different value.
+    /// Skip the key, which exists with a different value, or whose lease is gone.
     Skip,
 }
 
@@ -263,7 +269,7 @@ pub struct ImportPreview {
     pub changes: JsonU64,
     /// Number of keys that already have the same value.
     pub same: JsonU64,
-    /// Number of keys that have a different value and would be skipped.
+    /// Number of keys that would be skipped, because they exist with a different value or their lease is gone.
     pub skipped: JsonU64,
     /// The first 100 records that cannot be written, each with its line number in the uploaded file (starting at 1) and
     /// the reason.

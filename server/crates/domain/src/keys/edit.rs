@@ -116,6 +116,9 @@ pub struct RestoreKey {
     pub key: Key,
     /// The revision to restore.
     pub revision: JsonU64,
+    /// Recreate a deleted key without a lease if its lease has expired. The key then never expires.
+    #[serde(default)]
+    pub allow_permanent: bool,
     /// Expected current `mod_revision`; 0 if the key does not exist.
     #[serde(rename = "seen")]
     pub expected_revision: JsonU64,

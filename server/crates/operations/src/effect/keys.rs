@@ -50,7 +50,7 @@ pub enum KeysCall {
     #[serde(rename = "take")]
     Export {
         prefix: Key,
-        /// The new prefix that replaces `prefix` in the file. If it is set, leases and revisions are dropped. `None`
+        /// The new prefix that replaces `prefix` in the file. If it is set, revisions are dropped. `None`
         /// exports the keys unchanged.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         renamed: Option<Key>,
@@ -73,6 +73,9 @@ pub enum KeysCall {
         /// Keys that changed after this revision are not overwritten.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<JsonU64>,
+        /// Creates keys whose lease is gone without a lease, instead of skipping them.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allow_permanent: bool,
     },
     /// Rolls back `Put`: restores or deletes the keys that have not changed since.
     #[serde(rename = "put_back")]
@@ -114,7 +117,7 @@ impl KeysCall {
             Self::BackUp { file, .. } => {
                 format!("get the current values for {} and save them to an encrypted file on the console", file.label())
             }
-            Self::Put { file, mode, revision } => {
+            Self::Put { file, mode, revision, allow_permanent } => {
                 let existing_keys = match mode {
                     ImportMode::Skip => "skip existing keys".to_owned(),
                     ImportMode::Overwrite => match revision {
@@ -129,7 +132,8 @@ impl KeysCall {
                             .to_owned()
                     }
                 };
-                format!("put {}; {existing_keys}", file.label())
+                let leases = if *allow_permanent { "; create keys whose lease is gone without a lease" } else { "" };
+                format!("put {}; {existing_keys}{leases}", file.label())
             }
             Self::UndoPut { file } => {
                 format!("restore the previous values for {}, except keys that changed after the put", file.label())

@@ -13,12 +13,13 @@ mod tally;
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall, LaneLocation};
 use crate::error::{CallError, OperationError};
-use batch::{BatchAction, PutOptions};
+use batch::BatchAction;
 use file::{KeyFileReader, KeyFileWriter};
 use quorate_domain::KeyFileId;
 use quorate_domain::keys::{ImportMode, Key};
 use quorate_domain::operations::format_thousands;
 use quorate_etcd::{GuardedTxn, MemberClient, Write};
+use quorate_keys::bulk::ImportRules;
 use quorate_keys::files::KeyRecord;
 use quorate_keys::{RangeReader, bulk};
 use std::collections::BTreeMap;
@@ -49,16 +50,13 @@ impl StepExecutor {
                 run.export(prefix, renamed.as_ref(), revision.0, into, purpose).await
             }
             KeysCall::BackUp { file, purpose } => run.back_up(file, purpose).await,
-            KeysCall::Put { file, mode, revision } => {
+            KeysCall::Put { file, mode, revision, allow_permanent } => {
                 let revision = revision.map(|revision| revision.0);
-                run.put(file, PutOptions { mode: *mode, revision, restore_leases: false }).await
+                run.put(file, ImportRules { mode: *mode, revision, allow_permanent: *allow_permanent }).await
             }
             KeysCall::Restore => {
-                run.put(
-                    &KeyFileRef::Backup,
-                    PutOptions { mode: ImportMode::Skip, revision: None, restore_leases: true },
-                )
-                .await
+                let rules = ImportRules { mode: ImportMode::Skip, revision: None, allow_permanent: false };
+                run.put(&KeyFileRef::Backup, rules).await
             }
             KeysCall::UndoPut { file } => run.undo_put(file).await,
             KeysCall::Delete { .. } => run.delete().await,
@@ -123,16 +121,19 @@ impl BulkRun<'_> {
         Ok(self.finish_file(file).await?)
     }
 
-    async fn put(&mut self, source: &KeyFileRef, options: PutOptions) -> Result<(), OperationError> {
+    async fn put(&mut self, source: &KeyFileRef, rules: ImportRules) -> Result<(), OperationError> {
         let mut records = self.open_file(source).await?;
-        let skipped_label = if options.restore_leases { "skipped (key exists or lease expired)" } else { "skipped" };
-        let options = BatchAction::Put(options);
+        let action = BatchAction::Put(rules);
         while let Some(batch) = records.next_batch().await? {
             self.check_cancelled().await?;
-            self.apply_batch(&batch, &options).await?;
+            self.apply_batch(&batch, &action).await?;
             self.report_progress("written");
         }
-        self.print_summary("written", "already up to date", skipped_label);
+        let skipped_label = match self.tally.without_lease {
+            0 => "skipped".to_owned(),
+            count => format!("skipped ({} with an expired or unknown lease)", format_thousands(count)),
+        };
+        self.print_summary("written", "already up to date", &skipped_label);
         Ok(())
     }
 

@@ -38,6 +38,7 @@ pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Resul
                 &ClusterTarget::from(&to),
                 &range,
                 params.mode,
+                params.allow_permanent,
                 &mut params.destination_revision,
             )
             .await;
@@ -84,7 +85,14 @@ fn build_plan(
     let mut plan = bulk::plan(KIND, to, title, params_json);
     plan.steps =
         vec![bulk::step("take", "Save the source keys to an encrypted file", &ClusterTarget::from(from), export, None)];
-    plan.steps.extend(put_steps(KIND, &target, KeyFileRef::Copied, mode, params.destination_revision));
+    plan.steps.extend(put_steps(
+        KIND,
+        &target,
+        KeyFileRef::Copied,
+        mode,
+        params.allow_permanent,
+        params.destination_revision,
+    ));
     let message =
         format!("{} in {}; {}", bulk::describe_keys(source.keys, &params.prefix), from.name, source.size_summary());
     plan.checks.push(Check::new("source", &from.name, Verdict::Pass, message, ""));
@@ -108,6 +116,7 @@ pub(crate) mod tests {
             prefix: Key::raw("/a/"),
             to_prefix,
             mode,
+            allow_permanent: false,
             revision: None,
             destination_revision: Some(JsonU64(9)),
         }

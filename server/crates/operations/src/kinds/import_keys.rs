@@ -11,6 +11,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportKeysParams, ImportMode};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_keys::bulk::ImportRules;
 
 const KIND: OperationKind = OperationKind::ImportKeys;
 
@@ -24,7 +25,8 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
     params.prefix = Some(stored.prefix);
     let target = ClusterTarget::from(&record);
     let file = RecordOrigin::File(params.file.clone());
-    let forecast = forecast_at_revision(planner, &target, &file, params.mode, &mut params.revision).await;
+    let forecast =
+        forecast_at_revision(planner, &target, &file, params.mode, params.allow_permanent, &mut params.revision).await;
     let mut plan = build_plan(&record, &params, forecast)?;
     if let Some(report) = stored.file.parsed {
         plan.checks.push(Check::new("format", "", Verdict::Pass, report.summary(), ""));
@@ -42,7 +44,7 @@ fn build_plan(
     let file = KeyFileRef::Stored(params.file.clone());
     let params_json = serde_json::to_value(params)?;
     let mut plan = bulk::plan(KIND, record, format!("{}: import keys", record.name), params_json);
-    plan.steps = put_steps(KIND, &target, file, params.mode, params.revision);
+    plan.steps = put_steps(KIND, &target, file, params.mode, params.allow_permanent, params.revision);
     add_forecast(&mut plan, forecast);
     Ok(plan)
 }
@@ -53,6 +55,7 @@ pub(super) async fn forecast_at_revision(
     target: &ClusterTarget,
     origin: &RecordOrigin,
     mode: ImportMode,
+    allow_permanent: bool,
     revision: &mut Option<JsonU64>,
 ) -> Result<ImportForecast, CallError> {
     let pinned = match *revision {
@@ -60,7 +63,7 @@ pub(super) async fn forecast_at_revision(
         None => JsonU64(planner.revision(target).await?),
     };
     *revision = Some(pinned);
-    planner.forecast(target, origin, mode, Some(pinned.0)).await
+    planner.forecast(target, origin, ImportRules { mode, revision: Some(pinned.0), allow_permanent }).await
 }
 
 /// The steps that back up the existing keys and then write `file`.
@@ -69,10 +72,11 @@ pub(super) fn put_steps(
     target: &ClusterTarget,
     file: KeyFileRef,
     mode: ImportMode,
+    allow_permanent: bool,
     revision: Option<JsonU64>,
 ) -> Vec<Step> {
     let backup = KeysCall::BackUp { file: file.clone(), purpose: format!("before {}", kind.name()) };
-    let put = KeysCall::Put { file: file.clone(), mode, revision };
+    let put = KeysCall::Put { file: file.clone(), mode, revision, allow_permanent };
     vec![
         bulk::step("keep", "Back up the current values to an encrypted file", target, backup, None),
         bulk::step("put", "Write the keys", target, put, Some(KeysCall::UndoPut { file })),
@@ -88,7 +92,9 @@ pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, Cal
         }
         Err(reason) => plan.checks.push(bulk::scan_failed_check(&reason)),
     }
-    plan.notes.push("New keys are created without a lease. Overwritten keys keep their lease.".into());
+    plan.notes.push(
+        "New keys are attached to their original lease if it exists. Overwritten keys keep their current lease.".into(),
+    );
     plan.notes.push("A backup of the current values is kept with the cluster's key files for 7 days.".into());
 }
 
@@ -106,6 +112,7 @@ pub(crate) mod tests {
             cluster,
             file,
             mode: ImportMode::Overwrite,
+            allow_permanent: false,
             revision: Some(JsonU64(9)),
             prefix: Some(Key::raw("/a/")),
         };

@@ -67,7 +67,7 @@ impl Fixture {
     }
 
     pub async fn undo(&self, id: &KeyUndoId) -> Result<EditResult, CoreError> {
-        self.console.keys.undo_edit(&self.permit().await, id, false).await
+        self.console.keys.undo_edit(&self.permit().await, id, false, false).await
     }
 
     pub async fn get(&self, key: &str) -> Option<Pair> {

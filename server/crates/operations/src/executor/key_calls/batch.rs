@@ -2,22 +2,16 @@
 //! are only counted.
 
 use super::REQUEST_TIMEOUT;
-use quorate_domain::keys::{ImportAction, ImportMode};
+use quorate_domain::keys::ImportAction;
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, PutLease, Write};
-use quorate_keys::bulk::{self, decide};
+use quorate_keys::LiveLeases;
+use quorate_keys::bulk::{self, Decision, ImportRules};
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::{has_content, is_unmodified};
 use std::collections::BTreeMap;
 
-pub(super) struct PutOptions {
-    pub(super) mode: ImportMode,
-    pub(super) revision: Option<u64>,
-    /// Attaches new keys to their original lease, and skips keys whose lease has expired.
-    pub(super) restore_leases: bool,
-}
-
 pub(super) enum BatchAction<'a> {
-    Put(PutOptions),
+    Put(ImportRules),
     /// Rolls back a put. Holds the previous record of each key, in batch order.
     RollBack(&'a [Option<KeyRecord>]),
     /// Changes only keys that have the expected content and, with `match_revision`, the expected `mod_revision`.
@@ -39,57 +33,41 @@ pub(super) struct BatchPlan {
     pub(super) txn: GuardedTxn,
     pub(super) unchanged: u64,
     pub(super) skipped: u64,
+    /// The skipped keys whose lease is gone.
+    pub(super) without_lease: u64,
 }
 
 impl BatchAction<'_> {
     /// Reads the current keys and builds the transaction.
     pub(super) async fn plan(&self, client: &MemberClient, batch: &[KeyRecord]) -> Result<BatchPlan, EtcdError> {
-        let existing = bulk::read_existing(client, batch, REQUEST_TIMEOUT).await?;
+        let existing = || bulk::read_existing(client, batch, REQUEST_TIMEOUT);
         match self {
-            Self::Put(options) => plan_put(client, batch, &existing, options).await,
-            Self::RollBack(previous) => Ok(plan_rollback(batch, previous, &existing)),
+            Self::Put(rules) => Ok(plan_put(batch, &bulk::decide_batch(client, batch, *rules, REQUEST_TIMEOUT).await?)),
+            Self::RollBack(previous) => Ok(plan_rollback(batch, previous, &existing().await?)),
             Self::Transition { kind, match_revision } => {
-                plan_transition(client, batch, &existing, kind, *match_revision).await
+                plan_transition(client, batch, &existing().await?, kind, *match_revision).await
             }
         }
     }
 }
 
-async fn plan_put(
-    client: &MemberClient,
-    batch: &[KeyRecord],
-    existing: &BTreeMap<Vec<u8>, Pair>,
-    options: &PutOptions,
-) -> Result<BatchPlan, EtcdError> {
-    let (mut batch_plan, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
-    for record in batch {
-        let pair = existing.get(record.key.as_bytes());
-        let lease = match (decide(options.mode, record, pair, options.revision), pair) {
-            (ImportAction::Same, _) => {
-                batch_plan.unchanged += 1;
-                continue;
-            }
-            (ImportAction::Skip, _) => {
+fn plan_put(batch: &[KeyRecord], decisions: &[Decision]) -> BatchPlan {
+    let mut batch_plan = BatchPlan::default();
+    for (record, decision) in batch.iter().zip(decisions) {
+        match decision.action {
+            ImportAction::Same => batch_plan.unchanged += 1,
+            ImportAction::Skip => {
                 batch_plan.skipped += 1;
-                continue;
+                batch_plan.without_lease += u64::from(decision.lacks_lease);
             }
-            (_, Some(pair)) if pair.lease != 0 => PutLease::Keep,
-            (_, None) if options.restore_leases => match restored_lease(client, record, &mut live_leases).await? {
-                Some(lease) => lease,
-                // Skip the key, because its lease has expired. Restored without a lease, the key would never expire;
-                // for example, a lock would never be released.
-                None => {
-                    batch_plan.skipped += 1;
-                    continue;
-                }
-            },
-            _ => PutLease::None,
-        };
-        let (key, value) = (record.key.0.clone(), record.value.clone());
-        batch_plan.txn.guards.push((key.clone(), pair.map_or(0, |pair| pair.mod_revision)));
-        batch_plan.txn.writes.push(Write::Put { key, value, lease });
+            ImportAction::Add | ImportAction::Change => {
+                let (key, value) = (record.key.0.clone(), record.value.clone());
+                batch_plan.txn.guards.push((key.clone(), decision.mod_revision));
+                batch_plan.txn.writes.push(Write::Put { key, value, lease: decision.lease });
+            }
+        }
     }
-    Ok(batch_plan)
+    batch_plan
 }
 
 async fn plan_transition(
@@ -99,7 +77,7 @@ async fn plan_transition(
     kind: &Transition<'_>,
     match_revision: bool,
 ) -> Result<BatchPlan, EtcdError> {
-    let (mut batch_plan, mut live_leases) = (BatchPlan::default(), BTreeMap::new());
+    let (mut batch_plan, mut live_leases) = (BatchPlan::default(), LiveLeases::default());
     for (index, record) in batch.iter().enumerate() {
         let (expected, target) = match kind {
             Transition::Put(expected) => (expected[index].as_ref(), Some(record)),
@@ -116,7 +94,7 @@ async fn plan_transition(
             _ if !is_expected => None,
             None => Some(Write::Delete { key: key.clone() }),
             Some(target) => {
-                let lease = restored_lease(client, target, &mut live_leases).await?;
+                let lease = live_leases.restore(client, target.lease, REQUEST_TIMEOUT).await?;
                 lease.map(|lease| Write::Put { key: key.clone(), value: target.value.clone(), lease })
             }
         };
@@ -172,26 +150,11 @@ fn key_rollback(written: &KeyRecord, previous: Option<&KeyRecord>, current: Opti
     }
 }
 
-/// The lease for a restored key, or `None` if its lease has expired. Caches the lookups in `live_leases`.
-async fn restored_lease(
-    client: &MemberClient,
-    record: &KeyRecord,
-    live_leases: &mut BTreeMap<i64, bool>,
-) -> Result<Option<PutLease>, EtcdError> {
-    let Some(lease) = record.lease.map(|lease| lease.0.cast_signed()) else { return Ok(Some(PutLease::None)) };
-    let is_live = match live_leases.get(&lease) {
-        Some(is_live) => *is_live,
-        None => client.lease(lease, false, REQUEST_TIMEOUT).await?.ttl > 0,
-    };
-    live_leases.insert(lease, is_live);
-    Ok(is_live.then_some(PutLease::Id(lease)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use quorate_domain::LeaseId;
-    use quorate_domain::keys::Key;
+    use quorate_domain::keys::{ImportMode, Key};
     use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
 
     fn record(value: &str) -> KeyRecord {
@@ -230,7 +193,7 @@ mod tests {
             ..record("x")
         };
         let batch = [leased("/a", None), leased("/lock/1", Some(revoked)), leased("/lock/2", Some(live))];
-        let action = BatchAction::Put(PutOptions { mode: ImportMode::Skip, revision: None, restore_leases: true });
+        let action = BatchAction::Put(ImportRules { mode: ImportMode::Skip, revision: None, allow_permanent: false });
         let batch_plan = action.plan(&client, &batch).await.expect("a plan");
         let put = |key: &str, lease| Write::Put { key: key.into(), value: b"x".to_vec(), lease };
         assert_eq!(batch_plan.txn.writes, [put("/a", PutLease::None), put("/lock/2", PutLease::Id(live))]);

@@ -36,6 +36,7 @@ impl BulkRun<'_> {
                 self.tally.applied += write_count;
                 self.tally.unchanged += batch_plan.unchanged;
                 self.tally.skipped += batch_plan.skipped;
+                self.tally.without_lease += batch_plan.without_lease;
                 return Ok(());
             }
         }

@@ -12,6 +12,8 @@ pub(super) struct BulkKeyCounts {
     pub(super) applied: u64,
     pub(super) unchanged: u64,
     pub(super) skipped: u64,
+    /// The skipped keys whose lease is gone.
+    pub(super) without_lease: u64,
     pub(super) total: u64,
     /// The revisions of the first and the last confirmed transaction.
     pub(super) revisions: Option<(i64, i64)>,
