@@ -47,7 +47,8 @@ pub(super) fn poll_interval(
     has_late_response: bool,
     unreachable_views: u32,
 ) -> Duration {
-    if unreachable_views > 0 && !has_subscribers {
+    // A recovery closes its members to the poller, and must not miss the return of the others.
+    if unreachable_views > 0 && !has_subscribers && view.operation.is_none() {
         return (FAST_INTERVAL * 2u32.saturating_pow(unreachable_views.min(8) - 1)).min(MAX_INTERVAL);
     }
     if unreachable_views > MAX_FAST_POLLS_WHILE_UNREACHABLE {

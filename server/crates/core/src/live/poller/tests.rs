@@ -41,6 +41,8 @@ fn poll_interval_depends_on_subscribers_and_health() {
         (poll_interval(&all_unreachable, false, false, 3), poll_interval(&all_unreachable, false, false, 5000)),
         (FAST_INTERVAL * 4, MAX_INTERVAL)
     );
+    let in_recovery = ClusterView { operation: Some(OperationId::from_random([1; 10])), ..all_unreachable.clone() };
+    assert_eq!(poll_interval(&in_recovery, false, false, 5000), SUBSCRIBED_INTERVAL);
 }
 
 #[test]
