@@ -143,6 +143,11 @@ pub trait ClusterStore: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Stores the response of an excluded member, unless one with at least its revision is known.
+    async fn record_excluded_revision(&self, _seen: &ExcludedRevision) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// The recorded revisions of a cluster, oldest first.
     async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }

@@ -30,7 +30,7 @@ pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;
 pub(crate) use version::{downgrade_etcdctl_args, minor_version};
 
-use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::backups::snapshots::{ContentSummary, SourceLog};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::HostSummary;
@@ -372,9 +372,11 @@ pub enum Condition {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         off: Vec<String>,
     },
-    /// None of these members has responded during this recovery with a higher revision than the recovery source.
+    /// The host of each of these members has been silent during this recovery, or has no data that the source lacks.
     NoNewerData {
         members: Vec<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        source: Option<SourceLog>,
     },
     /// The old member data in these paths on the lane's host has not come back into use.
     Unused {

@@ -341,7 +341,9 @@ impl StepExecutor {
                 return Ok(verdict.map(|warning| warning.into_iter().for_each(|line| self.print(location, line))));
             }
             Condition::Host(state) => return Box::pin(self.check_host_state(location, state)).await,
-            Condition::NoNewerData { members } => return self.check_no_newer_data(members).await,
+            Condition::NoNewerData { members, source } => {
+                return self.check_no_newer_data(members, source.as_ref()).await;
+            }
             Condition::Unused { paths } => {
                 let LaneLocation::Host { id, .. } = location else { return Ok(Err("not a host".into())) };
                 return Ok(self.planner.check_unused(id, paths).await);

@@ -198,10 +198,10 @@ impl Plan {
         })
     }
 
-    /// The members whose revisions a quorum recovery must watch.
+    /// The members whose hosts and revisions a quorum recovery must watch.
     pub fn watched_members(&self) -> impl Iterator<Item = &String> {
         let lists = self.effects().filter_map(|effect| match effect {
-            Effect::Guard { condition: Condition::NoNewerData { members }, .. } => Some(members),
+            Effect::Guard { condition: Condition::NoNewerData { members, .. }, .. } => Some(members),
             _ => None,
         });
         lists.flatten()

@@ -48,23 +48,12 @@ impl Planner {
     /// Describes any response from the member's host, including a refusal. Gives up when the host has been silent for
     /// `silence`, which can have begun before this call.
     pub(crate) async fn sign_of_life(&self, member: &MemberTarget, silence: Duration) -> Option<String> {
-        let host = match &member.host {
-            Some(id) => self.hosts.host(id).await.ok().flatten(),
+        let (host, endpoints) = self.host_and_endpoints(member).await;
+        let Some(endpoints) = endpoints else { return self.clone().login_response(host).await.ok() };
+        let round_trip = match &host {
+            Some(host) => self.handshake_duration(host).await,
             None => None,
         };
-        // Behind a jump host, the addresses can belong to other machines in the console's network.
-        if host.as_ref().is_some_and(|host| host.jump.is_some()) {
-            return self.clone().login_response(host).await.ok();
-        }
-
-        let urls = [&member.client_url, &member.peer_url].into_iter().filter_map(|url| split_url(url).ok());
-        let mut endpoints: Endpoints = urls.collect();
-        let mut round_trip = None;
-        if let Some(host) = &host {
-            endpoints.iter_mut().for_each(|(address, _)| address.clone_from(&host.address));
-            endpoints.push((host.address.clone(), host.port));
-            round_trip = self.handshake_duration(host).await;
-        }
 
         let probe = self.host_probe(host, endpoints.clone());
         match round_trip {
@@ -72,6 +61,33 @@ impl Planner {
             // The host may be distant, so the probe needs all of the time.
             None => timeout(silence, probe(true)).await.ok().flatten(),
         }
+    }
+
+    /// Like [`Self::sign_of_life`], but starts no watch and avoids a login, so that it can be repeated for days.
+    pub(crate) async fn probe_once(&self, member: &MemberTarget) -> Option<String> {
+        let (host, endpoints) = self.host_and_endpoints(member).await;
+        let Some(endpoints) = endpoints else { return self.clone().login_response(host).await.ok() };
+        timeout(PLAN_SILENCE, self.host_probe(host, endpoints)(false)).await.ok().flatten()
+    }
+
+    /// A host behind a jump host has no endpoints, because its addresses can belong to other machines in the console's
+    /// network.
+    async fn host_and_endpoints(&self, member: &MemberTarget) -> (Option<HostSummary>, Option<Endpoints>) {
+        let host = match &member.host {
+            Some(id) => self.hosts.host(id).await.ok().flatten(),
+            None => None,
+        };
+        if host.as_ref().is_some_and(|host| host.jump.is_some()) {
+            return (host, None);
+        }
+
+        let urls = [&member.client_url, &member.peer_url].into_iter().filter_map(|url| split_url(url).ok());
+        let mut endpoints: Endpoints = urls.collect();
+        if let Some(host) = &host {
+            endpoints.iter_mut().for_each(|(address, _)| address.clone_from(&host.address));
+            endpoints.push((host.address.clone(), host.port));
+        }
+        (host, Some(endpoints))
     }
 
     /// How long the host would take to respond, including the lookup of its name.

@@ -208,7 +208,9 @@ pub fn describe_condition(condition: &Condition) -> String {
         Condition::Version { state, .. } => state.summary(),
         Condition::WouldRestart { member, .. } => format!("{member} would come back from a restart"),
         Condition::Host(state) => state.summary(),
-        Condition::NoNewerData { members } => format!("the console has seen no newer data on {}", members.join(", ")),
+        Condition::NoNewerData { members, .. } => {
+            format!("the hosts of {} have stayed silent, or have no newer data", members.join(", "))
+        }
         Condition::Unused { paths } => format!("etcd would not open {}", paths.join(", ")),
         Condition::LongHealthy { members, seconds, .. } => {
             format!("{} has been healthy for {seconds} s", members.join(" or "))

@@ -13,7 +13,7 @@ use quorate_domain::monitoring::findings::{
     Severity, Silence, Thresholds, evaluate, failed_console_backup_finding, failing_channel_finding,
     paused_operation_finding, release_list_finding, unprotected_console_finding, unverified_snapshot_finding,
 };
-use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
+use quorate_domain::operations::{OperationState, OperationSummary};
 use quorate_domain::{ClusterId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -61,12 +61,6 @@ impl Monitoring {
             self.publish(LiveMessage::Findings);
         }
 
-        let recoveries = operations.iter().filter(|operation| operation.kind == OperationKind::RescueCluster.name());
-        for cluster in recoveries.filter_map(|recovery| recovery.cluster.as_ref()) {
-            if let Err(error) = self.operations.record_excluded_revisions(cluster).await {
-                tracing::warn!(%cluster, %error, "cannot record the revisions of excluded members");
-            }
-        }
         if changes.is_empty() {
             return Ok(());
         }

@@ -260,6 +260,12 @@ impl ClusterStore for ConsoleInventory {
         self.0.record_excluded_revisions(cluster).await
     }
 
+    async fn record_excluded_revision(&self, seen: &ExcludedRevision) -> Result<(), StoreError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.record_excluded_revision(seen).await?;
+        tx.commit().await
+    }
+
     async fn revision_samples(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         self.0.store.revision_samples(cluster).await
     }

@@ -9,6 +9,7 @@ use crate::error::{CallError, OperationError};
 use crate::observe::{Observation, advertised_target};
 use crate::shutdowns::{self, Schedules};
 use quorate_domain::MemberId;
+use quorate_domain::backups::snapshots::SourceLog;
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::{MemberState, MembershipChange};
 use quorate_domain::clusters::verdict::VerdictState;
@@ -167,21 +168,14 @@ impl StepExecutor {
         Ok(if is_back { Err(format!("{} follows the leader", member.name).into()) } else { Ok(()) })
     }
 
-    pub(super) async fn check_no_newer_data(&self, names: &[String]) -> Result<Result<(), CallError>, OperationError> {
-        let start = self.planner.clusters.recovery_start(&self.task.operation).await?;
-        let (Some(cluster), Some((_, recovered))) = (&self.task.cluster, start) else { return Ok(Ok(())) };
-
-        // `recovered` omits the replayed end of the WAL, whose revisions can differ from those of the other members.
-        let observed = self.planner.clusters.excluded_revisions(cluster).await?;
-        let newer = observed
-            .iter()
-            .find(|seen| {
-                seen.operation == self.task.operation && names.contains(&seen.member) && seen.revision > recovered
-            })
-            .map(|seen| {
-                format!("{} reported revision {}; the recovery source has {recovered}", seen.member, seen.revision)
-            });
-        Ok(newer.map_or(Ok(()), |reason| Err(reason.into())))
+    pub(super) async fn check_no_newer_data(
+        &self,
+        names: &[String],
+        source: Option<&SourceLog>,
+    ) -> Result<Result<(), CallError>, OperationError> {
+        let cluster = self.task.cluster.as_ref().ok_or_else(|| CallError::from("the operation has no cluster ID"))?;
+        let objections = self.planner.objections_to_opening(&self.task.operation, cluster, names, source).await?;
+        Ok(if objections.is_empty() { Ok(()) } else { Err(objections.join("; ").into()) })
     }
 
     /// Checks that the other members keep quorum while `member` is down.

@@ -71,7 +71,7 @@ impl StepExecutor {
         if matches!(condition, Condition::CanStop { .. } | Condition::MembersAgree { .. }) {
             return Err(OperationError::MemberDown(format!("{message} ({reason})").into()));
         }
-        if matches!(condition, Condition::WouldRestart { .. } | Condition::Host(_)) {
+        if matches!(condition, Condition::WouldRestart { .. } | Condition::Host(_) | Condition::NoNewerData { .. }) {
             return Err(OperationError::Verify(format!("{message} ({reason})")));
         }
         self.print(location, reason.to_string());

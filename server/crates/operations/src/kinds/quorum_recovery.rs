@@ -25,7 +25,7 @@ use crate::steps::restore::processing_timeout_seconds;
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::{
-    RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState,
+    RecoverySource, RescueParams, Snapshot, SourceLog, SurvivingData, Survivor, SurvivorState,
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::restored_auth::AuthChoice;
@@ -37,6 +37,7 @@ use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
 mod checks;
 mod inspect;
 mod relocation;
+mod returned;
 mod steps;
 mod voters;
 
@@ -300,6 +301,7 @@ fn build_plan(
         },
         member_data,
         source: data_source,
+        source_log: source_log(source, report),
         excluded,
         unfenced,
         members_before: &record.members,
@@ -325,6 +327,13 @@ fn build_plan(
         )
         .for_cluster(record)
     })
+}
+
+/// The log of a member that runs a cluster of its own says nothing about the other members.
+fn source_log(source: &RecoverySource, report: &SurvivorReport) -> Option<SourceLog> {
+    let host = source_host(source)?;
+    let is_standalone = report.standalone.contains(&report.member_host(host)?.member.name);
+    SourceLog::of(source, report.member_data(Some(host)).filter(|_| !is_standalone)?)
 }
 
 fn data_source<'a>(

@@ -40,6 +40,10 @@ fn clear_wording_and_measurements(step: &mut Step) {
     for action in step.lanes.iter_mut().flat_map(|lane| lane.actions.iter_mut().chain(&mut lane.undo)) {
         let Effect::Guard { condition, otherwise } = &mut action.effect else { continue };
         otherwise.clear();
+        if let Condition::NoNewerData { source, .. } = condition {
+            // The survivor's WAL can grow during the review.
+            *source = None;
+        }
         if let Condition::WouldRestart { files, change, .. } = condition {
             // The list is empty if the host's inspection timed out, and only the runbook reads it.
             files.clear();

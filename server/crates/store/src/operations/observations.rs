@@ -10,7 +10,8 @@ use sqlx::sqlite::SqliteRow;
 const READ_ACTION: &str = "reading the observations of an operation";
 const WRITE_ACTION: &str = "recording an observation of an operation";
 
-/// The highest revision that a member reported while a quorum recovery excluded it.
+/// The highest revision that a member reported while a quorum recovery excluded it. The revision is 0 if only its host
+/// has responded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExcludedRevision {
     pub operation: OperationId,

@@ -40,6 +40,23 @@ impl LabCluster {
         );
     }
 
+    /// Cuts the power of the second and third member, and runs a recovery up to its confirmation.
+    async fn lose_the_majority_and_recover(&self) -> String {
+        for index in [1, 2] {
+            self.env.lab.kill(self.host(index)).await;
+        }
+        let params = json!({"cluster": self.id, "unfenced": &self.env.host_ids[1..]});
+        self.env.app.run_until("waiting", "rescue_cluster", params).await
+    }
+
+    /// Applies the action, asserts that the recovery pauses for an excluded host, and returns the reason.
+    async fn assert_opening_pauses(&self, operation: &str, action: &str) -> String {
+        self.env.app.apply_action(operation, action).await;
+        let reason = text(&self.env.app.wait_and_assert_state(operation, "stuck").await["summary"]["reason"]);
+        assert!(reason.contains("an excluded host responded during the recovery"), "{reason}");
+        reason
+    }
+
     async fn wait_for_alert(&self, code: &str) {
         self.env.app.wait_for("/alerts", |alerts| alerts.items().any(|alert| alert["finding"]["code"] == code)).await;
     }
@@ -214,32 +231,86 @@ async fn soak_recovery_plan_counts_the_last_polled_writes_of_the_lost_members() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_pauses_if_the_lost_members_accepted_writes_while_it_waited() {
-    let mut cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
-    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
-    for index in [1, 2] {
-        lab.kill(cluster.host(index)).await;
-    }
-    let params = json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..]});
-    let operation = app.run_until("waiting", "rescue_cluster", params).await;
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let operation = cluster.lose_the_majority_and_recover().await;
 
-    join_all([1, 2].map(|index| lab.start(cluster.host(index)))).await;
+    join_all([1, 2].map(|index| cluster.env.lab.start(cluster.host(index)))).await;
     cluster.wait_for_finding(|finding| text(&finding["evidence"]).contains("have quorum again")).await;
     let revision = cluster.write_and_lose_the_majority().await;
 
-    app.apply_action(&operation, "proceed").await;
-    let detail = app.wait_and_assert_state(&operation, "stuck").await;
-    assert!(text(&detail["summary"]["reason"]).contains("returned with newer data"), "{}", detail["summary"]);
+    let reason = cluster.assert_opening_pauses(&operation, "proceed").await;
+    assert!(reason.contains(&format!("reached revision {revision},")), "{reason}");
 
-    cluster.env.app.restart().await;
-    let app = &cluster.env.app;
-    app.apply_action(&operation, "retry").await;
-    let detail = app.wait_and_assert_state(&operation, "stuck").await;
-    assert!(text(&detail["summary"]["reason"]).contains("returned with newer data"), "{}", detail["summary"]);
-
-    app.roll_back(&operation).await;
+    cluster.env.app.roll_back(&operation).await;
     cluster.assert_recovery_loses(&revision).await;
     cluster.recover_quorum_with_first_hosts(1).await;
     cluster.wait_healthy(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_pauses_for_writes_that_no_poll_saw_and_a_rollback_keeps_them() {
+    let mut cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    // The rule outlasts the power cut, and hides etcd from the console.
+    let rule = format!("ip saddr {} tcp dport 2379-2380 drop;", cluster.env.lab.console_address());
+    let hide_etcd = format!(
+        "echo 'table ip hidden {{ chain input {{ type filter hook input priority 0; {rule} }}; }}' >/root/hidden.nft
+        mkdir -p /etc/systemd/system/etcd.service.d
+        printf '[Service]\\nExecStartPre=+nft -f /root/hidden.nft\\n' >/etc/systemd/system/etcd.service.d/hidden.conf
+        sync -f /root"
+    );
+    join_all([1, 2].map(|index| cluster.exec(index, &hide_etcd))).await;
+    let operation = cluster.lose_the_majority_and_recover().await;
+
+    join_all([1, 2].map(|index| cluster.env.lab.start(cluster.host(index)))).await;
+    until(TIMEOUT, "the lost members have quorum", async || {
+        cluster.env.lab.try_exec(cluster.host(1), "/root/client/etcdctl get /incident").await.status.success()
+    })
+    .await;
+    cluster.exec(1, "set -e; for i in $(seq 51); do /root/client/etcdctl put /late/$i kept; done; sleep 20").await;
+    join_all([1, 2].map(|index| cluster.env.lab.kill(cluster.host(index)))).await;
+
+    cluster.env.app.restart().await;
+    let reason = cluster.assert_opening_pauses(&operation, "proceed").await;
+    assert!(reason.contains("its data cannot be read") && !reason.contains("reached revision"), "{reason}");
+
+    cluster.env.lab.start(cluster.host(1)).await;
+    let reason = cluster.assert_opening_pauses(&operation, "retry").await;
+    assert!(reason.contains("its WAL ends at index"), "{reason}");
+
+    cluster.exec(1, "nft delete table ip hidden").await;
+    cluster.env.app.roll_back(&operation).await;
+    let read = "/root/client/etcdctl get --prefix /late/ --print-value-only";
+    until(TIMEOUT, "the survivor has the writes", async || {
+        cluster.env.lab.try_exec(cluster.host(0), read).await.stdout == "kept\n".repeat(51).as_bytes()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_opens_once_it_has_read_a_returned_host_without_newer_data() {
+    let cluster = LabCluster::adopt_with_test_key(CURRENT_LAYOUT).await;
+    let operation = cluster.lose_the_majority_and_recover().await;
+
+    cluster.env.lab.start(cluster.host(1)).await;
+    cluster.env.app.finish_with_action(&operation, "proceed").await;
+    cluster.wait_until_host_is_idle(1).await;
+    cluster.wait_healthy(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_recovery_opens_without_a_returned_host_that_it_cannot_read_if_the_user_skips() {
+    let (cluster, params) = LabCluster::without_quorum().await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    let operation = app.run_until("waiting", "rescue_cluster", params).await;
+
+    lab.start(cluster.host(1)).await;
+    lab.fake_program(cluster.host(1), "dd", "echo 'Input/output error' >&2; exit 1").await;
+    let reason = cluster.assert_opening_pauses(&operation, "proceed").await;
+    assert!(reason.contains("its data cannot be read"), "{reason}");
+
+    lab.kill(cluster.host(1)).await;
+    app.finish_with_action(&operation, "skip").await;
+    cluster.assert_quorum_recovered().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,8 +8,10 @@ use crate::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
 mod recovery_options;
+mod returned;
 
 pub use recovery_options::recovery_options;
+pub use returned::{ReturnedMember, SourceLog};
 
 /// The state of a member in a cluster without quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

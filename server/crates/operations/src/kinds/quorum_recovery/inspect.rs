@@ -26,6 +26,7 @@ use quorate_domain::monitoring::diagnosis::{fatal_line, reports_damaged_database
 use quorate_domain::operations::membership::HostNetwork;
 use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use quorate_remote::{Command, JournalStart, releases, strip_host_prefix};
+use quorate_store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -218,7 +219,10 @@ async fn check_host_reachable(planner: &Planner, host: &HostId, name: &str) -> R
 }
 
 /// Returns the host of each member. A host that was registered after the cluster's adoption is found by its address.
-async fn hosts_of_members(planner: &Planner, record: &ClusterRecord) -> Result<Vec<Option<HostSummary>>, PlanError> {
+pub(super) async fn hosts_of_members(
+    planner: &Planner,
+    record: &ClusterRecord,
+) -> Result<Vec<Option<HostSummary>>, StoreError> {
     let hosts = planner.hosts.all_hosts().await?;
     let find = |member: &ClusterMemberRecord| match &member.host {
         Some(id) => hosts.iter().find(|host| host.id == *id).cloned(),
@@ -227,7 +231,7 @@ async fn hosts_of_members(planner: &Planner, record: &ClusterRecord) -> Result<V
     Ok(record.members.iter().map(find).collect())
 }
 
-async fn inspect_member(
+pub(super) async fn inspect_member(
     planner: &Planner,
     member: &ClusterMemberRecord,
     host: Option<&HostSummary>,
@@ -298,7 +302,7 @@ async fn inspect_survivor(
     }
 }
 
-struct SurvivorHostStatus {
+pub(super) struct SurvivorHostStatus {
     presence: SurvivorState,
     arch: Option<Arch>,
     held: bool,

@@ -19,10 +19,9 @@ use crate::steps::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy
 use crate::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
 use crate::steps::retire::Retirement;
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::SurvivingData;
+use quorate_domain::backups::snapshots::{SourceLog, SurvivingData};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::operations::plan::Confirmation;
 use std::collections::BTreeMap;
 
 pub(super) enum DataSource<'a> {
@@ -59,6 +58,7 @@ pub(super) struct RecoveryPlanBuilder<'a> {
     /// The data of each included member, in the order of `restore.members`.
     pub member_data: Vec<Option<&'a SurvivingData>>,
     pub source: DataSource<'a>,
+    pub source_log: Option<SourceLog>,
     pub excluded: Vec<ExcludedMember<'a>>,
     /// The fencing tasks for unreachable hosts.
     pub unfenced: Vec<HostCleanup>,
@@ -106,8 +106,10 @@ impl RecoveryPlanBuilder<'_> {
         if !excluded.members.is_empty() {
             // Opening the cluster abandons the excluded members. Ask for confirmation and verify that they have no
             // quorum while a rollback is still possible.
-            let confirmation = open.first_mut().and_then(|first| first.confirmation.take());
-            steps.push(self.verify_excluded_step(&excluded, confirmation));
+            let mut verify = Vec::from_iter(self.newer_data_step(&excluded));
+            verify.push(self.verify_excluded_step(&excluded));
+            verify[0].confirmation = open.first_mut().and_then(|first| first.confirmation.take());
+            steps.extend(verify);
             open.insert(0, self.fence_step(&excluded));
         } else if self.changes_urls() {
             // The inventory changes only when a rollback is no longer possible, as in the fence step.
@@ -155,13 +157,20 @@ impl RecoveryPlanBuilder<'_> {
         Effect::Guard { condition, otherwise: otherwise.into() }.into()
     }
 
-    /// The lost hosts can return, accept writes and fail again while the recovery waits for its confirmation.
-    fn newer_data_guard(&self) -> Option<Action> {
+    /// The lost hosts can return, accept writes and fail again while the recovery waits for its confirmation. A user
+    /// gives up those writes by skipping this step, so the next step checks for quorum again.
+    fn newer_data_step(&self, excluded: &ClusterTarget) -> Option<Step> {
         let members = self.unfenced.iter().map(|task| task.member.clone()).collect();
-        let otherwise = "an excluded member returned with newer data during the recovery. Roll back this operation. If \
-             the cluster then has no quorum, plan the recovery again and review its data loss";
-        let guard = Effect::Guard { condition: Condition::NoNewerData { members }, otherwise: otherwise.into() };
-        (!self.unfenced.is_empty()).then(|| guard.into())
+        let otherwise = "an excluded host responded during the recovery, and can have writes that the recovered cluster \
+             lacks. To keep them, start the host and roll back this operation. Retry reads its data again. Skip this \
+             step to open the cluster without those writes";
+        let condition = Condition::NoNewerData { members, source: self.source_log.clone() };
+        let guard = Effect::Guard { condition, otherwise: otherwise.into() };
+
+        let actions = vec![self.old_quorum_guard(excluded), guard.into()];
+        let lane = Lane::new(self.restore.target.location(), ReversibleActions { actions, undo: Vec::new() });
+        let step = Step::new("newer_data", "Verify that no excluded host has returned with newer data", vec![lane]);
+        (!self.unfenced.is_empty()).then_some(Step { skippable: true, ..step })
     }
 
     /// The members that are not part of the recovered cluster. The included members already respond as the new cluster.
@@ -174,13 +183,16 @@ impl RecoveryPlanBuilder<'_> {
 
     /// A step that verifies, after the user's confirmation, that the excluded members have not regained quorum. If they
     /// have, their data is the newest, and a rollback lets the included members rejoin them.
-    fn verify_excluded_step(&self, excluded: &ClusterTarget, confirmation: Option<Confirmation>) -> Step {
+    fn verify_excluded_step(&self, excluded: &ClusterTarget) -> Step {
+        let work = ReversibleActions { actions: vec![self.old_quorum_guard(excluded)], undo: Vec::new() };
+        let title = "Verify that the excluded members have no quorum";
+        Step::new("alone", title, vec![Lane::new(self.restore.target.location(), work)])
+    }
+
+    fn old_quorum_guard(&self, excluded: &ClusterTarget) -> Action {
         let otherwise = "the excluded members are back and have quorum with all committed data. Roll back this operation to \
          avoid data loss";
-        let actions = [self.no_quorum_guard(excluded, otherwise)].into_iter().chain(self.newer_data_guard()).collect();
-        let work = ReversibleActions { actions, undo: Vec::new() };
-        let title = "Verify that the excluded members have no quorum";
-        Step { confirmation, ..Step::new("alone", title, vec![Lane::new(self.restore.target.location(), work)]) }
+        self.no_quorum_guard(excluded, otherwise)
     }
 
     /// Removes the excluded members from the inventory and schedules their fencing. Checks for quorum again, because a

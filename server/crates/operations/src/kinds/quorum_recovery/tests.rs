@@ -146,6 +146,7 @@ fn recovery_copies_data_first_and_admits_clients_only_after_confirmation() {
         "start",
         "agree",
         "test_write",
+        "newer_data",
         "alone",
         "fence",
         "open_lab1",
@@ -155,8 +156,8 @@ fn recovery_copies_data_first_and_admits_clients_only_after_confirmation() {
     assert_eq!(keys(&plan), expected);
     assert!(plan.can_start(), "{:?}", plan.checks);
     assert_eq!((plan.confirm.as_deref(), plan.hosts.as_slice()), (Some("demo"), [host(1).id].as_slice()));
-    assert_eq!(plan.point_of_no_return, Some(12));
-    assert!(step(&plan, "alone").confirmation.is_some() && step(&plan, "open_lab1").confirmation.is_none());
+    assert_eq!(plan.point_of_no_return, Some(13));
+    assert!(step(&plan, "newer_data").confirmation.is_some() && step(&plan, "open_lab1").confirmation.is_none());
     let prepare = to_json(&step(&plan, "prepare").lanes);
     assert!(prepare.contains("--initial-cluster\",\"lab1=http://10.77.0.11:2380\""), "{prepare}");
     assert!(prepare.contains(".rescue-20261125-ab12cd34/saved.db"), "{prepare}");

@@ -49,6 +49,32 @@ fn fencing_runs_only_after_confirmation_and_if_the_excluded_members_have_no_quor
 }
 
 #[test]
+fn newer_data_can_be_given_up_but_a_returned_quorum_cannot() {
+    let plan = sample_plan();
+    let (newer_data, alone) = (step(&plan, "newer_data"), step(&plan, "alone"));
+    assert!(newer_data.skippable && !alone.skippable && alone.confirmation.is_none());
+    assert_eq!(no_quorum_guard(newer_data), no_quorum_guard(alone));
+
+    let Effect::Guard { condition: Condition::NoNewerData { members, source }, .. } =
+        &newer_data.lanes[0].actions[1].effect
+    else {
+        panic!("{newer_data:?}")
+    };
+    assert_eq!(members, &["lab2", "lab3"]);
+    assert_eq!(source.as_ref().map(|log| log.last), member_data(4, 101).last);
+}
+
+#[test]
+fn host_that_the_recovery_stops_itself_is_not_watched() {
+    let (record, mut report) = survivor_report(3, 2);
+    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("lab2");
+    (second.data, second.problem) = (None, "Input/output error".into());
+    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 3), ..RecoveryRequest::default() });
+    assert_eq!(no_quorum_guard(step(&plan, "alone")).0, ["lab2", "lab3"]);
+    assert_eq!(Vec::from_iter(plan.watched_members()), ["lab3"]);
+}
+
+#[test]
 fn no_fencing_if_all_members_are_included() {
     let (record, mut report) = survivor_report(3, 3);
     report.survivors.iter_mut().for_each(|survivor| survivor.state = SurvivorState::Failed);
