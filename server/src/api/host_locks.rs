@@ -27,9 +27,8 @@ pub struct BeginOptions {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct EndOptions {
-    /// Keep the lock until the host has booted since the last `begin`.
-    #[serde(default)]
-    rebooted: bool,
+    /// Keep the lock until the host has booted since the last `begin`. By default, only if its updates require a reboot.
+    rebooted: Option<bool>,
     /// The job name with which the lock was taken.
     job: Option<String>,
 }

@@ -23,11 +23,14 @@ pub(super) enum HostCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Wait until the host's members have caught up, and release the lock
+    /// Wait for a pending reboot and until the host's members have caught up, and release the lock
     End {
-        /// First wait until the host has booted since the last `begin`; --timeout then defaults to 3600
+        /// First wait until the host has booted since the last `begin`, even if no update requires that
         #[arg(long)]
         rebooted: bool,
+        /// Do not wait for the reboot that the host's updates require; otherwise --timeout defaults to 3600
+        #[arg(long, conflicts_with = "rebooted")]
+        no_reboot: bool,
         #[command(flatten)]
         target: Target,
     },
@@ -67,9 +70,9 @@ impl HostCommand {
                     "has no members and may go down",
                 )
             }
-            Self::End { rebooted, target } => (
-                Target { timeout: target.timeout.or(rebooted.then_some(REBOOT_TIMEOUT_SECONDS)), ..target },
-                format!("end?rebooted={rebooted}"),
+            Self::End { rebooted, no_reboot, target } => (
+                Target { timeout: target.timeout.or((!no_reboot).then_some(REBOOT_TIMEOUT_SECONDS)), ..target },
+                if rebooted || no_reboot { format!("end?rebooted={rebooted}") } else { "end?".to_owned() },
                 "is back, and its lock is released",
                 "is not locked",
             ),

@@ -244,6 +244,28 @@ async fn soak_curl_waits_for_another_job_and_for_the_reboot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_end_waits_for_a_required_reboot_and_for_a_delayed_one() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let (ctl, begin) = (cluster.admin_ctl(), "begin --accept outage");
+    cluster.host_call(&ctl, 0, begin, 0).await;
+    cluster.exec(0, "touch /run/reboot-required").await;
+    let refusal = cluster.host_call(&ctl, 3, "end --timeout 1", 0).await;
+    assert_contains_all(&refusal, &["requires a reboot", "--no-reboot"]);
+    assert_contains_all(&cluster.host_call(&ctl, 0, "end --no-reboot", 0).await, &["released"]);
+
+    cluster.host_call(&ctl, 0, begin, 0).await;
+    let delayed_reboot = r"rm /run/reboot-required; mkdir -p /etc/systemd/logind.conf.d
+        printf '[Login]\nInhibitDelayMaxSec=15\n' >/etc/systemd/logind.conf.d/delay.conf
+        systemctl restart systemd-logind; systemd-run systemd-inhibit --what=shutdown --mode=delay --who=kubelet sleep 120
+        until systemd-inhibit --list | grep -q kubelet; do sleep 0.1; done
+        busctl call org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager Reboot b false";
+    cluster.exec_on_all(COUNT_BOOTS_SCRIPT).await;
+    cluster.exec(0, delayed_reboot).await;
+    assert_contains_all(&cluster.host_call(&ctl, 0, "end", 0).await, &["released"]);
+    cluster.assert_each_host_booted_once().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_console_power_cuts_repeat_no_reboot_and_lose_no_lock() {
     let env = LabEnv::with_volatile_disks(3).await;
     let params = env.install_params("demo");

@@ -163,7 +163,7 @@ impl Hosts {
     }
 
     /// Gathers a host's facts, without disk latency and packages.
-    pub(super) async fn gather_facts(&self, host: &Host) -> Result<HostFacts, RemoteError> {
+    pub(crate) async fn gather_facts(&self, host: &Host) -> Result<HostFacts, RemoteError> {
         facts::gather(host, DEFAULT_DATA_DIR, &DEFAULT_PORTS, self.clock.now()).await
     }
 

@@ -100,13 +100,14 @@ impl Operations {
     }
 
     /// Returns when the host's members have caught up and its lock is released.
-    /// With `rebooted`, the host must first have booted since the last `begin`.
+    /// `rebooted` says whether the host must first have booted since the last `begin`. By default it must if its
+    /// updates require a reboot.
     pub async fn end_maintenance(
         &self,
         actor: &Actor,
         host: &str,
         job: Option<&str>,
-        rebooted: bool,
+        rebooted: Option<bool>,
     ) -> Result<HostLock, CoreError> {
         let call = self.authorize_call(actor, host, job, &[]).await?;
         let Some(mut lock) =
@@ -124,8 +125,12 @@ impl Operations {
         if lock.steps_done == 0 {
             lock = self.settled(&call, &lock.id).await?;
         }
-        if rebooted && lock.steps_done > 0 {
-            self.wait_for_new_boot(&call, &lock.id).await?;
+        if lock.steps_done > 0 {
+            match rebooted {
+                Some(true) => self.wait_for_new_boot(&call, &lock.id).await?,
+                None if !lock.state.is_active() => self.wait_for_required_reboot(&call, &lock.id).await?,
+                _ => {}
+            }
         }
         match lock.state {
             OperationState::Waiting => self.release(&call, &lock, OperationAction::Proceed).await?,

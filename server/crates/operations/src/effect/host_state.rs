@@ -5,8 +5,12 @@ use quorate_domain::ClusterId;
 use quorate_domain::operations::host_maintenance::RebootRisk;
 use serde::{Deserialize, Serialize};
 
+/// A delay lock, such as the kubelet's, holds a reboot after logind has removed its file and before systemd stops.
 const UP_SCRIPT: &str = r#"[ "$(cat /proc/sys/kernel/random/boot_id)" != "$1" ] || exit 1
-[ ! -e /run/systemd/shutdown/scheduled ] && [ "$(systemctl is-system-running)" != stopping ]"#;
+[ ! -e /run/systemd/shutdown/scheduled ] || exit 1
+[ "$(busctl --timeout=2 --auto-start=no call org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.DBus.Properties \
+  Get ss org.freedesktop.login1.Manager PreparingForShutdown 2>/dev/null)" != 'v b true' ] &&
+  [ "$(systemctl is-system-running)" != stopping ]"#;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

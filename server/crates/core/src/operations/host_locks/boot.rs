@@ -1,4 +1,4 @@
-//! Lets `end` require that the host has booted since the last `begin`.
+//! Lets `end` wait for a reboot that the caller announces, or that the host's updates require.
 
 use super::{Call, repeat};
 use crate::error::CoreError;
@@ -42,6 +42,35 @@ impl Operations {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// A reboot command can return long before the host goes down, and a timer leaves no trace of its purpose.
+    pub(super) async fn wait_for_required_reboot(&self, call: &Call<'_>, lock: &OperationId) -> Result<(), CoreError> {
+        // The lock's own step waits for a host that is down.
+        let Ok(boot_id) = self.read_boot_id(call).await else { return Ok(()) };
+        if self.store.lock_boot_id(lock).await?.is_some_and(|previous| previous != boot_id) {
+            return Ok(());
+        }
+
+        let name = &call.host.name;
+        let reason = match self.requires_reboot(call).await {
+            Ok(false) => return Ok(()),
+            Ok(true) => format!("{name} requires a reboot for its updates, and stays locked until it has rebooted"),
+            Err(error) => format!("Cannot check whether {name} requires a reboot, so it stays locked: {error}"),
+        };
+        while Instant::now() < call.deadline && self.read_boot_id(call).await.is_ok_and(|current| current == boot_id) {
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(repeat(&format!("{reason}. If no reboot follows, use `--no-reboot` or `rebooted=false`")))
+    }
+
+    async fn requires_reboot(&self, call: &Call<'_>) -> Result<bool, CallError> {
+        let host = self.hosts.connected(&call.host.id).await?;
+        // Repeating a wrong password can lock the account.
+        if host.sudo_rejected_password() {
+            return Err("sudo has rejected the password".into());
+        }
+        Ok(self.hosts.gather_facts(&host).await?.reboot_required)
     }
 
     async fn read_boot_id(&self, call: &Call<'_>) -> Result<String, CallError> {
