@@ -141,7 +141,7 @@ pub(crate) fn cluster_leases(id: &ClusterId) -> String {
 
 /// The download path for a key's full value. `reveal` is required if the value is masked.
 pub(crate) fn value_file(id: &ClusterId, key: &Key, reveal: bool) -> String {
-    format!("/transfers/clusters/{id}/value?key={}{reveal}", escape(&key.to_string()))
+    format!("/transfers/clusters/{id}/value?key={}&reveal={reveal}", escape(&key.to_string()))
 }
 
 /// The download path for an export of the keys under a prefix. `reveal` includes masked values.
@@ -333,6 +333,7 @@ mod tests {
         let (id, prefix) = (ClusterId::from_random([1; 10]), Key::raw("/a b/"));
         let export = export_file(&id, &prefix, "yaml", Some(7), true);
         assert!(export.ends_with("/export?prefix=/a%20b/&format=yaml&revision=7&reveal=true"), "{export}");
+        assert!(value_file(&id, &prefix, false).ends_with("/value?key=/a%20b/&reveal=false"));
         assert!(upload_key_file(&id, "a&b.json", &[]).ends_with("/keys/files?name=a%26b.json"));
         let copy = copy_keys_to(&id, &ClusterId::from_random([2; 10]), &prefix);
         assert!(copy.contains("/copy-keys?prefix=/a%20b/&to=c-"), "{copy}");
