@@ -212,6 +212,10 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
     assert_eq!(response["summary"]["expires_at"], json!(now.plus_millis(30 * DAY_MILLIS)));
     let created = app.audit_log().await.into_iter().find(|row| row.starts_with("token.create|ok|token:")).expect("row");
     assert!(created.contains("viewer for admin, until "), "{created}");
+
+    app.clock.advance(1000);
+    let default = app.api(&cli_token, Method::POST, "/tokens", json!({"name": "default", "role": "viewer"})).await;
+    assert_eq!(default.assert_success()["summary"]["expires_at"], json!(now.plus_millis(90 * DAY_MILLIS)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -283,7 +283,10 @@ impl Auth {
             return Err(Problem::field("role", reason).into());
         }
         let now = self.clock.now();
-        let expires_at = expires.expires_at(now).map_err(|reason| Problem::field("expires", reason))?;
+        let mut expires_at = expires.expires_at(now).map_err(|reason| Problem::field("expires", reason))?;
+        if expires == TokenExpiry::default() {
+            expires_at = expires_at.into_iter().chain(creator.actor.expires_at()).min();
+        }
         if let Some(limit) = creator.actor.expires_at().filter(|limit| expires_at.is_none_or(|end| end > *limit)) {
             let reason = format!(
                 "The new token must not outlive the token that creates it, which expires on {}",

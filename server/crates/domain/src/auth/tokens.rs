@@ -88,7 +88,7 @@ pub struct CreateToken {
     /// The clusters that the token can access; empty for all clusters visible to the owner.
     #[serde(default)]
     pub clusters: Vec<ClusterId>,
-    /// Expiry; 90 days by default.
+    /// Expiry. Default: 90 days, or the expiry of the calling token if that is earlier.
     #[serde(default)]
     pub expires: TokenExpiry,
     /// The service account that owns the token, which requires the admin role; null for the caller.
