@@ -33,8 +33,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     }
     let options = match kind {
         OperationKind::RenewCertificates => Some(certificate_form(task, request.clone(), plan)),
-        OperationKind::RemoveMember => Some(option_button(task, request.clone(), plan, SKIP_PATRONI_WAIT)),
-        OperationKind::ReturnFromRestore => Some(option_button(task, request.clone(), plan, DISABLE_AUTHENTICATION)),
+        OperationKind::RemoveMember => Some(patroni_wait_button(task, request.clone(), plan)),
         _ if kind.takes_hosts_down() => Some(reboot_options_form(task, request.clone(), plan)),
         _ => None,
     };
@@ -45,38 +44,18 @@ pub(crate) fn ChangeMember() -> AnyView {
     review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back, options)
 }
 
-/// A parameter that the user can set if the plan has a certain check.
-#[derive(Clone, Copy)]
-struct PlanOption {
-    check: &'static str,
-    parameter: &'static str,
-    label: &'static str,
-}
-
-const SKIP_PATRONI_WAIT: PlanOption =
-    PlanOption { check: "patroni_wait", parameter: "skip_patroni_wait", label: "Plan without the wait for Patroni" };
-const DISABLE_AUTHENTICATION: PlanOption = PlanOption {
-    check: "disable_authentication",
-    parameter: "disable_authentication",
-    label: "Accept that authentication will be off",
-};
-
-fn option_button(
-    task: RequestTask,
-    mut request: PlanRequest,
-    plan: RwSignal<Option<PlanView>>,
-    option: PlanOption,
-) -> AnyView {
-    request.params[option.parameter] = json!(true);
+/// Plans a removal again without its wait for Patroni, if it has one.
+fn patroni_wait_button(task: RequestTask, mut request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
+    request.params["skip_patroni_wait"] = json!(true);
     let skip = Callback::new(move |()| update_plan(task, request.clone(), plan));
 
-    let is_offered = memo(move || {
-        plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == option.check))
+    let waits = memo(move || {
+        plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == "patroni_wait"))
     });
     let button = move || {
-        view! { <div class="form-actions plan-options"><Button label=option.label on_press=skip/></div> }.boxed()
+        view! { <div class="form-actions plan-options"><Button label="Plan without the wait for Patroni" on_press=skip/></div> }.boxed()
     };
-    view! { {move || is_offered.get().then(button)} }.into_any()
+    view! { {move || waits.get().then(button)} }.into_any()
 }
 
 /// Plans a certificate renewal again with another lifetime or other names.

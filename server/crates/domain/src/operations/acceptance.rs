@@ -31,6 +31,14 @@ pub const LOW_QUOTA: Acceptance = Acceptance {
     label: "Accept that etcd will reject writes",
 };
 
+pub const OPEN_ACCESS: Acceptance = Acceptance {
+    kinds: &[Kind::ReturnFromRestore],
+    check: "disable_authentication",
+    verdict: Verdict::Fail,
+    parameter: "disable_authentication",
+    label: "Accept that authentication will be off",
+};
+
 /// Without it, the keys are skipped, so the check is only a warning.
 pub const PERMANENT_KEYS: Acceptance = Acceptance {
     kinds: &[Kind::ImportKeys, Kind::CopyKeys],
@@ -47,7 +55,7 @@ impl Acceptance {
             acceptance.kinds.contains(&kind)
                 && checks.iter().any(|check| check.name == acceptance.check && check.verdict == acceptance.verdict)
         };
-        [BROKEN_CLIENTS, LOW_QUOTA, PERMANENT_KEYS].into_iter().filter(applies).collect()
+        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS].into_iter().filter(applies).collect()
     }
 
     /// An accepted failure remains in the plan as a warning. Any other failure names the parameter.

@@ -15,6 +15,7 @@ use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::auth::{CONSOLE_USER, EtcdUser};
 use quorate_domain::etcd::restored_auth::{AuthChoice, AuthState, SnapshotAuth, restore_warnings};
+use quorate_domain::operations::acceptance::OPEN_ACCESS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{Access, stored_auth};
 
@@ -116,7 +117,7 @@ impl RestoredAuth {
                 accept this with disable_authentication";
             let message = "authentication is off in the earlier data".to_owned();
             planned.check =
-                (!accepts_disabling).then(|| Check::new("disable_authentication", "", Verdict::Fail, message, advice));
+                (!accepts_disabling).then(|| Check::new(OPEN_ACCESS.check, "", Verdict::Fail, message, advice));
         }
         Ok(planned)
     }
