@@ -74,6 +74,7 @@ pub(crate) fn MoveMembers() -> AnyView {
                 open_firewall: options.open_firewall.get_untracked(),
                 client_networks: options.client_networks(),
                 skip_patroni_wait: skips.get_untracked(),
+                accept_missing_disk: false,
                 token: String::new(),
             };
             plan_request(OperationKind::MoveMembers, &params)

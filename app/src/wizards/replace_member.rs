@@ -74,6 +74,7 @@ impl ReplaceForm {
             open_firewall: self.options.open_firewall.get_untracked(),
             client_networks: self.options.client_networks(),
             allow_selinux_enforcing: None,
+            accept_missing_disk: false,
             download_url: self.source.download_url(),
             token: String::new(),
         };

@@ -171,9 +171,20 @@ async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_
     cluster.run("return_from_restore", cluster.params()).await;
     assert_eq!(cluster.exec(0, "etcdctl get --print-value-only later").await, "1\n");
 
-    let plan = cluster.plan("add_member", cluster.add_member_params(2)).await;
-    assert!(plan["warnings"].to_string().contains("has no disk at /mnt/fast"), "{}", plan["warnings"]);
-    cluster.run("add_member", cluster.add_member_params(2)).await;
+    let old = cluster.member_id(cluster.host(1)).await;
+    let mut move_one = cluster.move_params(2..3);
+    move_one["leaving"] = json!([old]);
+    let replace = cluster.replace_member_params(&old, 2);
+    let mut add = cluster.add_member_params(2);
+    for (kind, mut params) in [("add_member", add.clone()), ("replace_member", replace), ("move_members", move_one)] {
+        for (is_accepted, verdict) in [(false, "fail"), (true, "warn")] {
+            params["accept_missing_disk"] = json!(is_accepted);
+            let plan = cluster.plan(kind, params.clone()).await;
+            assert_eq!(plan["checks"].find_by("name", "data_disk")["verdict"], verdict, "{kind}");
+        }
+    }
+    add["accept_missing_disk"] = json!(true);
+    cluster.run("add_member", add).await;
     cluster.wait_healthy(3).await;
 
     lab.kill(cluster.host(1)).await;
@@ -272,6 +283,7 @@ async fn move_twice(layout: &str) {
     cluster.run("move_data", params).await;
     cluster.exec(0, "ls /srv/disk/wal/*.wal /srv/disk/etcd/member/snap/db").await;
 
+    cluster.exec(1, MOUNT_DISK).await;
     cluster.run_and_proceed("move_members", cluster.move_params(1..2)).await;
     assert_eq!(cluster.env.etcdctl(1, "get kept --print-value-only").await, "yes\n");
     cluster.wait_healthy(1).await;

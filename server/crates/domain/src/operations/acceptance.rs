@@ -39,6 +39,14 @@ pub const OPEN_ACCESS: Acceptance = Acceptance {
     label: "Accept that authentication will be off",
 };
 
+pub const MISSING_DISK: Acceptance = Acceptance {
+    kinds: &[Kind::AddMember, Kind::ReplaceMember, Kind::MoveMembers],
+    check: "data_disk",
+    verdict: Verdict::Fail,
+    parameter: "accept_missing_disk",
+    label: "Accept a member without the data disk",
+};
+
 /// Without it, the keys are skipped, so the check is only a warning.
 pub const PERMANENT_KEYS: Acceptance = Acceptance {
     kinds: &[Kind::ImportKeys, Kind::CopyKeys],
@@ -55,7 +63,7 @@ impl Acceptance {
             acceptance.kinds.contains(&kind)
                 && checks.iter().any(|check| check.name == acceptance.check && check.verdict == acceptance.verdict)
         };
-        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS].into_iter().filter(applies).collect()
+        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS, MISSING_DISK].into_iter().filter(applies).collect()
     }
 
     /// An accepted failure remains in the plan as a warning. Any other failure names the parameter.

@@ -47,6 +47,9 @@ pub struct AddMemberParams {
     /// Accept a host on which SELinux is enforcing. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_selinux_enforcing: Option<bool>,
+    /// Accept a host that lacks the mount of the other members' data. The data then goes to the disk below that path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_missing_disk: bool,
     /// Keep the new members as learners instead of promoting them.
     #[serde(default)]
     pub leave_as_learner: bool,
@@ -123,6 +126,9 @@ pub struct ReplaceMemberParams {
     /// Accept a host on which SELinux is enforcing. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_selinux_enforcing: Option<bool>,
+    /// Accept a host that lacks the mount of the other members' data. The data then goes to the disk below that path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_missing_disk: bool,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -379,6 +385,7 @@ impl AddMemberParams {
             open_firewall: false,
             client_networks: Vec::new(),
             allow_selinux_enforcing: None,
+            accept_missing_disk: false,
             leave_as_learner: false,
             restart_others: false,
             token: String::new(),

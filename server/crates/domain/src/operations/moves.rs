@@ -35,6 +35,9 @@ pub struct MoveMembersParams {
     /// Do not wait until Patroni has learned of a member that stays.
     #[serde(default)]
     pub skip_patroni_wait: bool,
+    /// Accept a host that lacks the mount of the other members' data. The data then goes to the disk below that path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_missing_disk: bool,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,

@@ -27,6 +27,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AddMemberParams) -> Resu
         source: &mut params.source,
         download_url: &mut params.download_url,
         allow_selinux_enforcing: params.allow_selinux_enforcing,
+        accept_missing_disk: params.accept_missing_disk,
         token: &params.token,
         leaving: &[],
         retiring: &[],

@@ -46,6 +46,7 @@ pub(super) async fn plan(planner: &Planner, mut params: MoveMembersParams) -> Re
         source: &mut params.source,
         download_url: &mut params.download_url,
         allow_selinux_enforcing: None,
+        accept_missing_disk: params.accept_missing_disk,
         token: &params.token,
         leaving: &[],
         retiring: &params.leaving,

@@ -41,6 +41,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ReplaceMemberParams) -> 
         source: &mut params.source,
         download_url: &mut params.download_url,
         allow_selinux_enforcing: params.allow_selinux_enforcing,
+        accept_missing_disk: params.accept_missing_disk,
         token: &params.token,
         leaving: &leaving,
         retiring: &[],
@@ -212,6 +213,7 @@ pub(crate) mod tests {
             open_firewall: false,
             client_networks: Vec::new(),
             allow_selinux_enforcing: None,
+            accept_missing_disk: false,
             token: "20261125-ab12cd34".into(),
         };
         build_plan(context, &params, member, &leaving, &joining, &BTreeMap::new()).expect("a plan")

@@ -41,6 +41,7 @@ pub(crate) struct JoinRequest<'a> {
     pub source: &'a mut Option<BinarySource>,
     pub download_url: &'a mut String,
     pub allow_selinux_enforcing: Option<bool>,
+    pub accept_missing_disk: bool,
     /// The name of the rollback directory on hosts.
     pub token: &'a str,
     /// The members that are removed first. Their hosts are free afterwards.

@@ -55,6 +55,7 @@ pub(super) fn replace(view: &ClusterView, member: MemberId, replacement: Install
         open_firewall: false,
         client_networks: Vec::new(),
         allow_selinux_enforcing: None,
+        accept_missing_disk: false,
         token: String::new(),
     })
 }

@@ -115,7 +115,7 @@ async fn inspect_layouts(
     check_names_and_addresses_are_free(context, &joining.params.members, &joining.leaving_ids)?;
     let translations = translations(context, &joining, &template, &facts).await;
     let installed: Vec<EtcdFacts> = facts.into_iter().map(|facts| facts.map(|f| f.etcd).unwrap_or_default()).collect();
-    let mount_warnings = Box::pin(joining.inspect_mounts(planner, &template)).await;
+    Box::pin(joining.inspect_mounts(planner, &template, request.accept_missing_disk)).await;
     let blueprints = match joining.derive_new_members(context, &template, translations, &installed) {
         Ok(blueprints) => blueprints,
         Err(reason) => return Ok(joining.without_template(&reason)),
@@ -160,7 +160,7 @@ async fn inspect_layouts(
         checks.extend(Box::pin(listener_check(new, surveyed, request.leaving)).await);
     }
     joining.checks.extend(checks);
-    joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings(), mount_warnings].concat();
+    joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings()].concat();
     for shared in shared_certificates {
         for new in &joining.new_members {
             joining.warnings.extend(shared_certificate_warning(&shared, &new.translation, &new.config));

@@ -1,40 +1,45 @@
-//! A new member requires the mount of its template's data only if its own host has that mount.
+//! A new member needs the mount of its template's data, unless the user accepts a host without it.
 
 use super::JoinPlan;
 use super::template::Template;
 use crate::context::Planner;
+use crate::error::CallError;
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::acceptance::MISSING_DISK;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::Command;
 use std::path::Path;
 
 impl JoinPlan {
-    /// Returns a warning for each host that lacks the mount.
-    pub(super) async fn inspect_mounts(&mut self, planner: &Planner, template: &Template) -> Vec<String> {
+    pub(super) async fn inspect_mounts(&mut self, planner: &Planner, template: &Template, is_accepted: bool) {
         // A new member has no separate WAL.
         let mut required = template.config.required_mounts();
         required.retain(|mount| Path::new(&template.data_dir).starts_with(mount));
 
-        let mut warnings = Vec::new();
         for host in &self.hosts {
-            let mut present = Vec::new();
+            let mut kept = Vec::new();
             for mount in &required {
-                if is_mounted(planner, host, mount).await {
-                    present.push(mount.clone());
-                } else {
-                    let (name, directory) = (&host.name, &template.data_dir);
-                    warnings.push(format!(
-                        "{name} has no disk at {mount}, so its data goes to {directory} on the disk below."
-                    ));
+                match is_mounted(planner, host, mount).await {
+                    Ok(true) => {}
+                    Ok(false) => {
+                        self.checks.push(MISSING_DISK.apply(missing_disk_check(host, mount), is_accepted));
+                        continue;
+                    }
+                    Err(error) => self.checks.push(Check::undecided(MISSING_DISK.check, &host.name, mount, error)),
                 }
+                kept.push(mount.clone());
             }
-            self.mounts.push(present);
+            self.mounts.push(kept);
         }
-        warnings
     }
 }
 
-/// Another check reports a host that does not respond.
-async fn is_mounted(planner: &Planner, host: &HostSummary, mount: &str) -> bool {
-    let Ok(connection) = planner.connect(&host.id, &host.name).await else { return false };
-    connection.run_ok(Command::new(["findmnt", "--mountpoint", mount]).root()).await.is_ok()
+fn missing_disk_check(host: &HostSummary, mount: &str) -> Check {
+    let message = format!("no disk is mounted at {mount}, so a later mount there would hide the member's data");
+    Check::new(MISSING_DISK.check, &host.name, Verdict::Fail, message, format!("Mount the data disk at {mount}"))
+}
+
+async fn is_mounted(planner: &Planner, host: &HostSummary, mount: &str) -> Result<bool, CallError> {
+    let connection = planner.connect(&host.id, &host.name).await?;
+    Ok(connection.run(Command::new(["findmnt", "--mountpoint", mount]).root()).await?.success())
 }

@@ -40,6 +40,7 @@ pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&C
         members: &mut hosts.iter().map(install_member).collect(),
         source: &mut None,
         allow_selinux_enforcing: None,
+        accept_missing_disk: false,
         download_url: &mut "http://mirror".to_owned(),
         token: "20261125-ab12cd34",
         leaving,
