@@ -28,9 +28,10 @@ pub struct RestoreSpec<'a> {
 
 pub(crate) const RESTORE_SCRIPT: &str = include_str!("restore/prepare.sh");
 
-/// Moves the WAL files from $1 to $2. Succeeds if there are none.
+/// Moves etcd's WAL files, but no file of others, from $1 to $2. Succeeds if there are none.
 const MOVE_WAL_SCRIPT: &str = "set -eu; [ -d \"$1\" ] || exit 0; \
-                        for f in \"$1\"/*.wal \"$1\"/*.tmp \"$1\"/*.broken; do [ ! -e \"$f\" ] || mv -nt \"$2\" -- \"$f\"; done; \
+                        for f in \"$1\"/????????????????-????????????????.wal* \"$1\"/[01].tmp; do \
+                        [ ! -e \"$f\" ] || mv -nt \"$2\" -- \"$f\"; done; \
                         sync \"$1\" \"$2\"";
 
 /// The lowest restore throughput that timeouts allow for. The database is read, hashed and written, and a slow disk

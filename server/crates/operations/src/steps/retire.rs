@@ -6,8 +6,7 @@ use crate::config::MemberConfig;
 use crate::effect::{Action, Condition, Run};
 use crate::service::Service;
 
-/// Moves the WAL files from `$1` to `$2`, including the `aside-*` directories that hold the WAL from before a restore.
-const MOVE_WAL_SCRIPT: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$1"/aside-*; do [ ! -e "$f" ] || { mkdir -p -- "$2" && mv -t "$2" -- "$f"; } || exit; done"#;
+const MOVE_WAL_SCRIPT: &str = include_str!("retire_wal.sh");
 
 /// A member that must not run again.
 pub struct Retirement<'a> {

@@ -4,6 +4,8 @@ use super::*;
 use quorate_domain::SnapshotId;
 use quorate_domain::json_u64::JsonU64;
 
+const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
+
 fn spec(wal_dir: Option<&'static str>, bump: Option<u64>) -> RestoreSpec<'static> {
     RestoreSpec { wal_dir, bump, ..crate::steps::rescue::tests::spec() }
 }
@@ -46,7 +48,7 @@ fn restore_sets_old_data_aside_and_rollback_returns_it() {
         let undo = to_json(&spec.set_aside().then(spec.move_into_place()).undo);
         let (restored_moved, old_returned) = (undo.find("aside-tok/restored"), undo.rfind("aside-tok/member"));
         assert!(restored_moved < old_returned && restored_moved.is_some(), "{undo}");
-        assert_eq!(json.contains("*.wal"), wal.is_some());
+        assert_eq!(json.contains(".wal*"), wal.is_some());
     }
 }
 
@@ -143,15 +145,17 @@ fn directory_moves_are_idempotent_and_reversible() {
     let read = |file: &str| std::fs::read_to_string(file).ok();
     write(format!("{data}/member/snap/db"), "old");
     write(format!("{data}/.restore-tok/member/snap/db"), "new");
-    write(format!("{wal}/0.wal"), "old");
-    write(format!("{wal}/.restore-tok/0.wal"), "new");
+    write(format!("{wal}/{SEGMENT}"), "old");
+    write(format!("{wal}/report.tmp"), "foreign");
+    write(format!("{wal}/.restore-tok/{SEGMENT}"), "new");
     let spec = RestoreSpec { data_dir: &data, wal_dir: Some(&wal), ..spec(None, None) };
     for work in [spec.set_aside(), spec.move_into_place()] {
         run(&work.actions);
         run(&work.actions);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("new"));
-    assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("new"));
+    assert_eq!(read(&format!("{wal}/{SEGMENT}")).as_deref(), Some("new"));
+    assert_eq!(read(&format!("{wal}/report.tmp")).as_deref(), Some("foreign"));
     write(spec.database_path(), "left by a console that died");
     run(&spec.clean_up());
     assert!(!std::path::Path::new(&spec.database_path()).exists(), "the upload is removed");
@@ -160,9 +164,9 @@ fn directory_moves_are_idempotent_and_reversible() {
         run(&work.undo);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("old"));
-    assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("old"));
+    assert_eq!(read(&format!("{wal}/{SEGMENT}")).as_deref(), Some("old"));
     assert_eq!(read(&format!("{data}/aside-tok/restored/snap/db")).as_deref(), Some("new"), "nothing is lost");
-    assert_eq!(read(&format!("{wal}/aside-tok/restored/0.wal")).as_deref(), Some("new"));
+    assert_eq!(read(&format!("{wal}/aside-tok/restored/{SEGMENT}")).as_deref(), Some("new"));
     // Restore again, then return to the old data in a later operation.
     write(format!("{data}/.restore-tok/member/snap/db"), "new");
     std::fs::remove_dir_all(format!("{data}/aside-tok")).expect("removed");
@@ -174,7 +178,7 @@ fn directory_moves_are_idempotent_and_reversible() {
         run(&work.actions);
     }
     assert_eq!(read(&format!("{data}/member/snap/db")).as_deref(), Some("old"));
-    assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("old"));
+    assert_eq!(read(&format!("{wal}/{SEGMENT}")).as_deref(), Some("old"));
     for work in [later.move_back("tok"), later.set_aside()] {
         run(&work.undo);
         run(&work.undo);
