@@ -20,6 +20,16 @@ impl LabCluster {
         json!({"cluster": self.id, "members": members, "download_url": self.env.lab.mirror()})
     }
 
+    async fn set_directives(&self, host: usize, directives: &str) {
+        let path = "/etc/systemd/system/etcd.service.d/local.conf";
+        self.exec(host, &format!("printf '[Service]\n{directives}\n' >{path} && systemctl daemon-reload")).await;
+    }
+
+    async fn assert_move_fails(&self, params: Value, reason: &str) {
+        let plan = self.plan("move_data", params).await;
+        assert!(json!(failed_checks(&plan)).to_string().contains(reason), "{}: {}", plan["params"], plan["checks"]);
+    }
+
     async fn wait_for_output(&self, operation: &str, expected: &str) {
         let path = format!("/operations/{operation}");
         until(TIMEOUT, expected, async || self.env.app.get(&path).await["output"].to_string().contains(expected)).await;
@@ -130,10 +140,18 @@ async fn soak_wait_for_patroni_can_be_skipped_before_and_during_a_removal() {
 async fn soak_member_with_a_moved_wal_is_rebuilt_and_the_files_of_others_stay() {
     let mut cluster = LabCluster::with_hosts(3, 3).await;
     cluster.exec(0, "etcdctl put kept yes").await;
-    cluster.exec(1, MOUNT_DISK).await;
+    cluster.exec(1, &format!("{MOUNT_DISK}; mkdir -m 700 /mnt/fast/private /mnt/fast/private/other")).await;
+    cluster.set_directives(1, "User=root\nGroup=root").await;
+    cluster.exec(1, "systemctl restart etcd").await;
+    cluster.wait_healthy(3).await;
     let members = [cluster.member_id(cluster.host(1)).await];
-    cluster.run("move_data", json!({"cluster": cluster.id, "members": members, "wal_dir": "/mnt/fast/wal"})).await;
-    cluster.exec(1, "install -o etcd /dev/null /mnt/fast/wal/notes").await;
+    let move_to = |field: &str, path: &str| json!({"cluster": cluster.id, "members": members, field: path});
+    for field in ["data_dir", "wal_dir"] {
+        cluster.assert_move_fails(move_to(field, "/mnt/fast/private"), "has other files").await;
+    }
+    cluster.run("move_data", move_to("wal_dir", "/mnt/fast/wal")).await;
+    let others = "notes report.tmp photo.broken duck.wal aside-mine/notes";
+    cluster.exec(1, &format!("cd /mnt/fast/wal && mkdir aside-mine && touch {others}")).await;
 
     let params = json!({"cluster": cluster.id, "members": members});
     let operation = cluster.env.app.start_operation("repair_corruption", params).await;
@@ -143,6 +161,17 @@ async fn soak_member_with_a_moved_wal_is_rebuilt_and_the_files_of_others_stay() 
     cluster.exec(1, "ls /mnt/fast/wal/*.wal /mnt/fast/wal/notes && ! ls -A /mnt/fast/wal | grep quorate").await;
     cluster.exec(1, "grep -x 'wal-dir: .\\?/mnt/fast/wal.\\?' /etc/etcd/etcd.conf && systemctl restart etcd").await;
     assert_eq!(cluster.exec(1, "etcdctl get --print-value-only kept").await, "yes\n");
+
+    cluster.wait_healthy(3).await;
+    let rebuilt = [cluster.member_id(cluster.host(1)).await];
+    cluster.run("move_data", json!({"cluster": cluster.id, "members": rebuilt, "wal_dir": "/mnt/fast/next"})).await;
+    super::cleanup::delete_old_member_data(&cluster.env).await;
+    cluster
+        .exec(
+            1,
+            &format!("cd /mnt/fast/wal && ls {others} && ! ls -d 0* ../wal.aside-* ../next/notes 2>/dev/null | grep ."),
+        )
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -59,7 +59,9 @@ async fn inspect<'a>(member: &'a ClusterMember, params: &MoveDataParams) -> Resu
     let mut planned = Move::new(member, params)?;
     let host = member.connection.as_ref().ok_or("host not connected")?;
     for transfer in &mut planned.transfers {
-        transfer.inspect(host, &planned.config.user).await?;
+        transfer.inspect(host, &planned.config.user, planned.new.wal.as_deref().unwrap_or_default()).await?;
+        // A WAL that returns to the data directory changes nothing else in it.
+        transfer.disk.is_shared &= transfer.to.root != planned.old.data || transfer.to.root != planned.new.data;
     }
     Ok(planned)
 }

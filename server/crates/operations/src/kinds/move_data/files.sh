@@ -5,9 +5,14 @@
 set -eu
 verb=$1 from=$2 to=$3 owner=$4 group=$5
 
+# A separate WAL directory can also have the files of others.
 each_file() {
   directory=$1
   shift
+  case $directory in
+    */member/snap | */member/wal | */.quorate-* | */aside-*) ;;
+    *) set -- '(' -name '????????????????-????????????????.wal*' -o -name '[01].tmp' ')' "$@" ;;
+  esac
   find -H "$directory" -maxdepth 1 -type f "$@"
 }
 

@@ -64,16 +64,18 @@ pub(super) struct Disk {
     pub needed: u64,
     pub free: u64,
     pub has_files: bool,
-    /// Whether others have files in the configured directory, which only etcd may read after the move.
+    /// Whether others have files in the configured directory.
     pub is_shared: bool,
     pub is_mounted_at_boot: bool,
     pub is_in_memory: bool,
     pub mount_point: String,
+    /// The mount point of the source.
+    pub old_mount_point: String,
 }
 
 impl Disk {
     fn parse(line: &str) -> Option<Self> {
-        let [needed, free, files, foreign, kind, at_boot, mount_point] =
+        let [needed, free, files, foreign, kind, at_boot, mount_point, old_mount_point] =
             line.split_whitespace().collect::<Vec<_>>()[..]
         else {
             return None;
@@ -87,13 +89,15 @@ impl Disk {
             is_mounted_at_boot: at_boot == "yes",
             is_in_memory: matches!(kind, "tmpfs" | "ramfs"),
             mount_point: mount_point.to_owned(),
+            old_mount_point: old_mount_point.to_owned(),
         })
     }
 }
 
 impl Transfer {
-    pub async fn inspect(&mut self, host: &Host, user: &str) -> Result<(), CallError> {
-        let command = Command::script(INSPECT_SCRIPT, &[self.from.files.as_str(), &self.to.files, &self.to.root, user]);
+    pub async fn inspect(&mut self, host: &Host, user: &str, wal_dir: &str) -> Result<(), CallError> {
+        let arguments = [self.from.files.as_str(), &self.to.files, &self.to.root, user, wal_dir];
+        let command = Command::script(INSPECT_SCRIPT, &arguments);
         let output = host.run_ok(command.root()).await?;
         self.disk =
             Disk::parse(&output.text()).ok_or_else(|| format!("cannot identify the disk of {}", self.to.root))?;
@@ -109,7 +113,7 @@ impl Transfer {
         } else if self.disk.is_shared {
             (
                 Verdict::Fail,
-                format!("{root} has other files, which only etcd could then read"),
+                format!("{root} has other files, which etcd could delete or make unreadable"),
                 "Choose a new directory in it",
             )
         } else if *free < needed {
@@ -149,8 +153,8 @@ impl Transfer {
 
 /// Without this guard, a move from an unmounted disk would look complete.
 pub(super) fn has_files_guard(directory: &str) -> Action {
-    let condition =
-        Condition::succeeds(["/bin/sh", "-c", r#"find -H "$1" -maxdepth 1 -type f | grep -q ."#, "sh", directory]);
+    let script = r#"find -H "$1" -maxdepth 1 -type f -name db -o -type f -name '*.wal' | grep -q ."#;
+    let condition = Condition::succeeds(["/bin/sh", "-c", script, "sh", directory]);
     Effect::Guard { condition, otherwise: format!("{directory} has no files. Mount its disk, then retry") }.into()
 }
 
@@ -158,6 +162,7 @@ pub(super) fn has_files_guard(directory: &str) -> Action {
 mod tests {
     use super::*;
     use std::fs;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn wal_follows_the_data_unless_it_has_its_own_directory() {
@@ -172,17 +177,24 @@ mod tests {
     }
 
     #[test]
-    fn directory_with_the_files_of_others_is_shared() {
+    fn private_directory_with_the_files_of_others_is_shared_if_it_is_roots_or_for_the_wal() {
         let directory = tempfile::tempdir().unwrap();
-        let root = directory.path().to_str().unwrap();
-        let is_shared_with = |name: &str| {
-            fs::create_dir(directory.path().join(name)).unwrap();
-            let arguments = ["-c", INSPECT_SCRIPT, "inspect", root, root, root, "etcd"];
+        fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o700)).unwrap();
+        let (root, uid) = (directory.path().to_str().unwrap(), nix::unistd::getuid());
+        let owner = nix::unistd::User::from_uid(uid).unwrap().unwrap().name;
+        let is_shared = |user: &str, wal_dir: &str| {
+            let arguments = ["-c", INSPECT_SCRIPT, "inspect", root, root, root, user, wal_dir];
             let output = std::process::Command::new("sh").args(arguments).output().unwrap();
             Disk::parse(&String::from_utf8(output.stdout).unwrap()).unwrap().is_shared
         };
-        assert!(!is_shared_with("lost+found"));
-        assert!(is_shared_with("pgdata"));
+
+        fs::create_dir(directory.path().join("lost+found")).unwrap();
+        assert!(!is_shared("etcd", "") && !is_shared(&owner, root));
+
+        fs::create_dir(directory.path().join("other")).unwrap();
+        assert!(is_shared("etcd", "") && is_shared(&owner, root));
+        assert_eq!(is_shared(&owner, ""), uid.is_root());
+        assert!(!is_shared("etcd", &format!("{root}/other")), "this is the member's WAL directory");
     }
 
     #[test]
@@ -195,14 +207,16 @@ mod tests {
             command.args(["-c", FILES_SCRIPT, "files", verb]).args([path(from), path(to)]).args(ids);
             command.output().unwrap().status.success()
         };
-        for (name, text) in [("new/db", "current"), ("aside-t/db", "outdated"), ("aside-t/0.wal", "outdated")] {
+        for (name, text) in
+            [("new/member/snap/db", "current"), ("aside-t/db", "outdated"), ("aside-t/0.wal", "outdated")]
+        {
             fs::create_dir_all(path(name).parent().unwrap()).unwrap();
             fs::write(path(name), text).unwrap();
         }
         fs::create_dir(path("empty")).unwrap();
 
         assert!(!run("copy", "empty", "aside-t") && path("aside-t/0.wal").exists());
-        assert!(run("copy", "new", "aside-t") && !path("aside-t/0.wal").exists());
+        assert!(run("copy", "new/member/snap", "aside-t") && !path("aside-t/0.wal").exists());
         assert!(run("move", "aside-t", "old/member/snap") && run("move", "aside-t", "old/member/snap"));
         assert_eq!(fs::read_to_string(path("old/member/snap/db")).unwrap(), "current");
     }
