@@ -286,6 +286,33 @@ async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_destination_is_tested_with_the_user_and_the_sandbox_of_the_unit() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let move_to = |path: &str| json!({"cluster": cluster.id, "data_dir": path});
+    let prepare = "etcdctl put kept yes; install -d -m 700 -o ops /srv/private; mkdir -p /home/data /srv/open/etcd";
+    cluster.exec(0, prepare).await;
+
+    for (directives, path, reason) in [
+        ("", "/srv/private/etcd", "cannot reach /srv/private"),
+        ("ProtectHome=yes", "/home/data/etcd", "cannot reach /home/data"),
+        ("PrivateTmp=yes", "/var/tmp/etcd", "hides /var/tmp"),
+        ("InaccessiblePaths=/srv/open", "/srv/open/new", "hides /srv/open"),
+        ("TemporaryFileSystem=/srv", "/srv/new", "hides /srv"),
+        ("ReadOnlyPaths=/srv/open/etcd", "/srv/open/etcd", "read-only"),
+        ("BindPaths=/home/data:/srv/open", "/srv/open/new", "sees another directory"),
+    ] {
+        cluster.set_directives(0, directives).await;
+        cluster.assert_move_fails(move_to(path), reason).await;
+    }
+
+    cluster.set_directives(0, "ProtectHome=read-only\nPrivateTmp=yes").await;
+    let plan = cluster.plan("move_data", move_to("/home/data/etcd")).await;
+    assert_eq!(plan["checks"].find_by("name", "access")["verdict"], "pass");
+    cluster.run("move_data", move_to("/home/data/etcd")).await;
+    assert_eq!(cluster.exec(0, "etcdctl get --print-value-only kept").await, "yes\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));

@@ -40,7 +40,8 @@ impl MemberConfig {
 
         // The directive alone would give any other unit a mount namespace.
         let directives = self.directives().directives;
-        if ["ProtectSystem", "ReadOnlyPaths", "ReadOnlyDirectories"].iter().any(|name| directives.contains_key(*name)) {
+        let read_only = ["ProtectSystem", "ProtectHome", "ReadOnlyPaths", "ReadOnlyDirectories"];
+        if read_only.iter().any(|name| directives.contains_key(*name)) {
             text += "[Service]\n";
             directories.iter().for_each(|directory| text += &format!("{WRITABLE}{directory}\n"));
         }

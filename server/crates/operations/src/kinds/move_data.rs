@@ -4,6 +4,7 @@
 //! repeated after a power cut finds newer data. A rollback first copies the current data over the old files, because a
 //! member that starts on an outdated log forgets its votes and its writes.
 
+mod access;
 mod transfer;
 
 use crate::config::MemberConfig;
@@ -35,6 +36,8 @@ struct Move<'a> {
     old: Directories,
     new: Directories,
     transfers: Vec<Transfer>,
+    /// The checks that ran on the host.
+    checks: Vec<Check>,
 }
 
 pub(super) async fn plan(planner: &Planner, mut params: MoveDataParams) -> Result<Plan, PlanError> {
@@ -62,6 +65,11 @@ async fn inspect<'a>(member: &'a ClusterMember, params: &MoveDataParams) -> Resu
         transfer.inspect(host, &planned.config.user, planned.new.wal.as_deref().unwrap_or_default()).await?;
         // A WAL that returns to the data directory changes nothing else in it.
         transfer.disk.is_shared &= transfer.to.root != planned.old.data || transfer.to.root != planned.new.data;
+    }
+
+    let config = planned.new_config()?;
+    for root in planned.new_roots() {
+        planned.checks.push(access::check(host, &member.name(), &config, &root).await);
     }
     Ok(planned)
 }
@@ -125,7 +133,11 @@ impl<'a> Move<'a> {
         }
 
         let transfers = old.transfers_to(&new, &params.token);
-        Ok(Self { member, location, config, old, new, transfers })
+        let mut roots = transfers.iter().map(|transfer| &transfer.to.root);
+        if let Some(root) = roots.find(|root| config.host_path(root).as_ref() != Some(*root)) {
+            return Err(format!("etcd sees another directory at {root}, because of a bind mount or a container").into());
+        }
+        Ok(Self { member, location, config, old, new, transfers, checks: Vec::new() })
     }
 
     /// `records` is the inventory before this member's steps, and becomes the one after them.
@@ -146,6 +158,7 @@ impl<'a> Move<'a> {
             let same_disk = self.transfers.iter().filter(|other| other.disk.mount_point == transfer.disk.mount_point);
             plan.checks.push(transfer.check(&name, same_disk.map(|other| other.disk.needed).sum()));
         }
+        plan.checks.extend(self.checks.iter().cloned());
         plan.checks.dedup();
 
         let undo = vec![ClusterUpdate::members(records.to_vec())];
@@ -156,8 +169,11 @@ impl<'a> Move<'a> {
         let inventory = ReversibleActions { actions: vec![ClusterUpdate::members(records.to_vec())], undo };
         let switch = self.switch_files().then(config.write(self.config, token)).then(inventory);
 
-        let lanes =
-            [self.copy_lane(context, token), Lane::new(self.location.clone(), switch), self.start_lane(context)];
+        let lanes = [
+            self.copy_lane(context, &config, token),
+            Lane::new(self.location.clone(), switch),
+            self.start_lane(context),
+        ];
         let titles = [
             ("copy", format!("Stop {name}, then copy and compare its data")),
             ("switch", format!("Switch {name} to the copy, and move the old files aside")),
@@ -193,6 +209,10 @@ impl<'a> Move<'a> {
         self.config.with(&changes)?.with_mounts(&mounts, &directories)
     }
 
+    fn new_roots(&self) -> BTreeSet<String> {
+        self.transfers.iter().map(|transfer| transfer.to.root.clone()).collect()
+    }
+
     fn owner(&self) -> [&String; 2] {
         [&self.config.user, &self.config.group]
     }
@@ -212,17 +232,20 @@ impl<'a> Move<'a> {
     }
 
     /// A failure, such as a full disk, starts the member again on its old files.
-    fn copy_lane(&self, context: &PlanningContext, token: &str) -> Lane {
+    fn copy_lane(&self, context: &PlanningContext, new_config: &MemberConfig, token: &str) -> Lane {
         let (service, [owner, group]) = (self.member.service(), self.owner());
         let (marker, not_started) = start_marker(token, "copy_data");
         let mut actions: Vec<Action> = self.transfers.iter().map(Transfer::destination_guard).collect();
+        for root in &self.new_roots() {
+            actions.push(Run::new(["install", "-d", "-m", "0700", "-o", owner, "-g", group, root]).into());
+            actions.push(access::guard(new_config, root));
+        }
         actions
             .extend(self.guarded(context, vec![StartChange::default().guard(&context.record.id, &self.member.name())]));
         actions.extend([marker.actions, self.hold_and_stop()].concat());
 
         let mut undo = Vec::new();
         for transfer in &self.transfers {
-            actions.push(Run::new(["install", "-d", "-m", "0700", "-o", owner, "-g", group, &transfer.to.root]).into());
             actions.push(transfer.run("copy", [&transfer.from.files, &transfer.to.scratch], self.owner()));
             undo.push(Run::new(["rm", "-rf", &transfer.to.scratch]).with_timeout(120).into());
         }
@@ -277,7 +300,10 @@ impl<'a> Move<'a> {
             .iter()
             .map(|transfer| transfer.run("copy", [&transfer.to.files, &transfer.from.aside], self.owner()));
 
-        let actions = [service.release_hold(), vec![service.reset_failure()], restart].concat();
+        let moved = self.transfers.iter().map(|transfer| transfer.to.files.as_str());
+        let opened = access::require_open(&self.config.unit, moved);
+
+        let actions = [service.release_hold(), vec![service.reset_failure()], restart, vec![opened]].concat();
         let undo = [self.guarded(context, Vec::new()), self.hold_and_stop(), copies.collect()].concat();
         Lane {
             diagnose: vec![service.log_tail_command()],

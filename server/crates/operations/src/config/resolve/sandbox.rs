@@ -1,6 +1,6 @@
 //! How a unit's view of the host differs from that of its plain user, as systemd.exec(5) defines it.
 
-use super::super::{FileRole, MemberConfig, text};
+use super::super::{FileRole, MemberConfig, text, unit};
 use super::ServiceSection;
 use std::path::{Path, PathBuf};
 
@@ -8,6 +8,10 @@ use std::path::{Path, PathBuf};
 pub(super) const LIST_DIRECTIVES: [&str; 3] = ["BindPaths", "BindReadOnlyPaths", "AmbientCapabilities"];
 /// The capabilities that can decide whether etcd starts, by their names in `setpriv`.
 const CAPABILITIES: [&str; 3] = ["dac_override", "dac_read_search", "net_bind_service"];
+/// The directives that decide which directories a unit can use, and that create no files.
+const ACCESS_DIRECTIVES: &str = "User Group SupplementaryGroups CapabilityBoundingSet AmbientCapabilities PrivateUsers \
+    PrivateTmp ProtectHome ProtectSystem TemporaryFileSystem BindPaths BindReadOnlyPaths ReadWritePaths ReadOnlyPaths \
+    InaccessiblePaths ReadWriteDirectories ReadOnlyDirectories InaccessibleDirectories";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::config) struct Sandbox {
@@ -66,6 +70,24 @@ impl MemberConfig {
     pub(crate) fn has_managed_directories(&self) -> bool {
         let data_dir = crate::restoring::settings::data_dir(self);
         self.resolved.sandbox.has_dynamic_user || self.resolved.sandbox.host_path(&data_dir) != data_dir
+    }
+
+    /// The assignments that give another unit the same access to directories.
+    pub(crate) fn sandbox_directives(&self) -> Vec<String> {
+        let mut assignments: Vec<String> = Vec::new();
+        let files = self.files.iter().filter(|file| file.is_unit());
+        for directive in files.flat_map(|file| unit::service_directives(&file.text)) {
+            let (key, value) = (&directive.key, unit::expand_specifiers(&directive.value(), &self.unit, &self.context));
+            if value.is_empty() {
+                assignments.retain(|earlier| !earlier.starts_with(&format!("{key}=")));
+            }
+            // An empty bounding set is not the default one.
+            let is_set = !value.is_empty() || key == "CapabilityBoundingSet";
+            if is_set && ACCESS_DIRECTIVES.split(' ').any(|name| name == key) {
+                assignments.push(format!("{key}={value}"));
+            }
+        }
+        assignments
     }
 
     /// The arguments of `diagnosis/member.sh`.
