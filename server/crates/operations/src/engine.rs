@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
+mod fallback;
 mod lanes;
 mod output;
 mod soak;
@@ -354,10 +355,10 @@ impl Engine {
         let progress = match result {
             Ok(()) => self.log(&row.id, step, LogKind::Succeeded, "").await?,
             Err(StepError::Cancelled) => self.log(&row.id, step, LogKind::Cancelled, CANCELLED_DURING_STEP).await?,
-            Err(StepError::Failed(reason)) if plan.rolls_back => {
-                self.fail_and_start_rollback(row, step, &reason).await?
-            }
-            Err(StepError::Failed(reason)) => self.log(&row.id, step, LogKind::Failed, &reason).await?,
+            Err(StepError::Failed(reason)) => match self.automatic_rollback(row, &plan, step).await {
+                Some(requested) => self.fail_and_start_rollback(row, step, requested, &reason).await?,
+                None => self.log(&row.id, step, LogKind::Failed, &reason).await?,
+            },
         };
         if progress.state == OperationState::Done {
             self.start_soak(row.clone(), plan);
@@ -370,12 +371,14 @@ impl Engine {
         &self,
         row: &OperationRow,
         step: usize,
+        requested: usize,
         reason: &str,
     ) -> Result<Progress, OperationError> {
         let (id, step, mut tx) = (&row.id, step_index(step), self.0.store.begin().await?);
         let (failure, failed) = tx.append_log(id, step, LogKind::Failed, reason, self.now()).await?;
         self.audit_outcome(&mut tx, id, &failed, reason).await?;
-        let (request, progress) = tx.append_log(id, step, LogKind::UndoRequested, &row.actor, self.now()).await?;
+        let (request, progress) =
+            tx.append_log(id, step_index(requested), LogKind::UndoRequested, &row.actor, self.now()).await?;
         tx.commit().await?;
 
         self.abort_if_due();
@@ -390,6 +393,9 @@ impl Engine {
         progress: &Progress,
     ) -> Result<PassOutcome, OperationError> {
         let Some(step) = progress.next_rollback_step() else { return Ok(PassOutcome::Idle) };
+        if self.pause_after_fallback(row, step).await? {
+            return Ok(PassOutcome::Idle);
+        }
         let plan = parse_plan(row)?;
         self.log(&row.id, step, LogKind::UndoStarted, "").await?;
         let lanes = &plan.steps[step].lanes;

@@ -47,7 +47,15 @@ impl Lane {
 
 impl Step {
     pub fn new(key: impl Into<String>, title: impl Into<String>, lanes: Vec<Lane>) -> Self {
-        Self { key: key.into(), role: None, title: title.into(), lanes, skippable: false, confirmation: None }
+        Self {
+            key: key.into(),
+            role: None,
+            title: title.into(),
+            lanes,
+            skippable: false,
+            confirmation: None,
+            fallback: None,
+        }
     }
 
     #[must_use]
@@ -79,6 +87,16 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "waits")]
     pub confirmation: Option<Confirmation>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<Fallback>,
+}
+
+/// Rolls back a failed step, and the steps that prepared it, without the user. A retry repeats all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fallback {
+    /// Succeeds if waiting cannot help. Otherwise the operation only pauses.
+    pub test: Lane,
+    pub earlier_steps: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -313,6 +313,50 @@ async fn soak_destination_is_tested_with_the_user_and_the_sandbox_of_the_unit() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_member_that_exits_on_the_copy_is_rolled_back_alone_with_its_writes() {
+    let cluster = LabCluster::with_members(3).await;
+    let (app, lab) = (&cluster.env.app, &cluster.env.lab);
+    // The leader moves last.
+    let leader = cluster.leader_index().await;
+    let moved = (leader + 1) % 3;
+    lab.fake_program(cluster.host(leader), "refuse", "! test -e /srv/etcd/member").await;
+    cluster.set_directives(leader, "ExecStartPre=/usr/local/bin/refuse\nRestartSec=1").await;
+    let members = [cluster.member_id(cluster.host(moved)).await, cluster.member_id(cluster.host(leader)).await];
+
+    let writer = BackgroundWriter::start(lab.hosts());
+    let params = json!({"cluster": cluster.id, "members": members, "data_dir": "/srv/etcd"});
+    let operation = app.run_until("stuck", "move_data", params).await;
+    let reason = text(&app.get(&format!("/operations/{operation}")).await["summary"]["reason"]);
+    assert!(reason.ends_with("Steps 4 to 6 were rolled back"), "{reason}");
+    writer.assert_members_have_all_writes(lab.hosts(), VERSION).await;
+    cluster.exec(leader, "test -f /var/lib/etcd/member/snap/db && test ! -e /srv/etcd/member").await;
+    cluster.exec(moved, "test -f /srv/etcd/member/snap/db").await;
+
+    lab.fake_program(cluster.host(leader), "refuse", "true").await;
+    app.finish_with_action(&operation, "retry").await;
+    writer.assert_members_have_all_writes(lab.hosts(), VERSION).await;
+    cluster.exec(leader, "test -f /srv/etcd/member/snap/db && test ! -e /var/lib/etcd/member").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_member_that_starts_empty_is_rolled_back() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    // With this state, etcd creates a cluster if it finds no data.
+    let state = "sed -i '/^initial-cluster-state/s/existing/new/' /etc/etcd/etcd.conf && systemctl restart etcd";
+    cluster.exec(0, &format!("etcdctl put kept yes && {state}")).await;
+    cluster.wait_healthy(1).await;
+    // The unit gets a private /var/tmp only after the destination was tested.
+    let harden = r#"printf '[Service]\nPrivateTmp=yes\n' >/etc/systemd/system/etcd.service.d/late.conf"#;
+    cluster.env.lab.fake_program(cluster.host(0), "cmp", &format!(r#"{harden}; exec /usr/bin/cmp "$@""#)).await;
+
+    let params = json!({"cluster": cluster.id, "data_dir": "/var/tmp/etcd"});
+    let operation = cluster.env.app.run_until("unwound", "move_data", params).await;
+    let detail = cluster.env.app.get(&format!("/operations/{operation}")).await;
+    assert!(detail["log"].to_string().contains("did not open the copy"), "{}", detail["log"]);
+    assert_eq!(cluster.exec(0, "etcdctl get --print-value-only kept").await, "yes\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));

@@ -86,6 +86,8 @@ impl Progress {
                     self.steps.iter().enumerate().all(|(i, s)| i == step || matches!(s, S::Waiting | S::Undone));
                 (S::Undone, if is_last { O::RolledBack } else { O::Undoing })
             }
+            // An automatic rollback of only the last steps has ended.
+            (K::Failed, O::Undoing, S::Undone) => (S::Undone, O::Stuck),
             (K::UndoFailed, O::Undoing, S::Undoing) => (S::UndoFailed, O::Stuck),
             // Always pause after a console restore: the operation may have continued or ended since the backup.
             (K::Restored, O::Undoing, s) if s != S::Undone && self.next_rollback_step() == Some(step) => {

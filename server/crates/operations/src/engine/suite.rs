@@ -39,6 +39,8 @@ enum Fault {
     None,
     /// Fails before applying the step.
     Fail(usize),
+    /// Like `Fail`, and the test of the step's fallback succeeds.
+    FailForGood(usize),
     /// Applies the step, then crashes before the result is logged.
     CrashAfter(usize),
     /// Rolls back the step, then crashes before the result is logged.
@@ -62,6 +64,10 @@ struct RecordingExecutor {
 #[async_trait]
 impl Executor for RecordingExecutor {
     async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
+        if self.plan.steps[task.step].fallback.as_ref().is_some_and(|fallback| fallback.test.actions == work.actions) {
+            let is_final = self.fault == Fault::FailForGood(task.step);
+            return if is_final { Ok(()) } else { Err(OperationError::Verify("still starting".into())) };
+        }
         // A step can have two lanes on one host.
         let is_lane = |lane: &Lane| {
             lane.location == *location && [work.actions, work.actions_to_undo].contains(&lane.actions.as_slice())
@@ -72,7 +78,7 @@ impl Executor for RecordingExecutor {
         let actions_to_undo = if forward { &[][..] } else { lane.actions.as_slice() };
         assert_eq!(work.actions_to_undo, actions_to_undo, "only a rollback waits for the step's running jobs");
         let fault = self.fault;
-        if forward && fault == Fault::Fail(task.step) {
+        if forward && [Fault::Fail(task.step), Fault::FailForGood(task.step)].contains(&fault) {
             return Err(OperationError::Verify("told to fail".into()));
         }
         let key = (task.step, index);

@@ -2,7 +2,8 @@
 //!
 //! Each member has three steps: copy, switch and start. It is held from the first to the last, so that no step that is
 //! repeated after a power cut finds newer data. A rollback first copies the current data over the old files, because a
-//! member that starts on an outdated log forgets its votes and its writes.
+//! member that starts on an outdated log forgets its votes and its writes. If etcd exits for good on the copy, the
+//! member's three steps are rolled back without the user.
 
 mod access;
 mod transfer;
@@ -13,7 +14,7 @@ use crate::effect::{Action, ClusterUpdate, Condition, Effect, LaneLocation, Run,
 use crate::error::{CallError, PlanError};
 use crate::firewall::rename_ledger;
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Fallback, Lane, Plan, Step};
 use crate::restoring::settings;
 use crate::service::STOP_TIMEOUT_SECONDS;
 use crate::steps::{ReversibleActions, start_marker};
@@ -27,6 +28,7 @@ use std::path::Path;
 use transfer::{Directories, Transfer, has_files_guard};
 
 const KIND: OperationKind = OperationKind::MoveData;
+const EXITED_SCRIPT: &str = include_str!("move_data/exited.sh");
 
 /// The move of one member.
 struct Move<'a> {
@@ -105,6 +107,7 @@ fn build_plan(
 
     let (down, learners) = (context.down_member_names(), context.learner_names());
     plan.steps.push(membership::verify_step(&context.target(), &down, &learners, &params.token));
+    plan.notes.push("If etcd exits on the copy, that member is rolled back automatically.".into());
     plan.notes.push("The old files stay on the hosts until you clean them up.".into());
     plan.confirm = membership::restart_is_an_outage(context, 0).then(|| context.record.name.clone());
     Ok(plan)
@@ -169,22 +172,16 @@ impl<'a> Move<'a> {
         let inventory = ReversibleActions { actions: vec![ClusterUpdate::members(records.to_vec())], undo };
         let switch = self.switch_files().then(config.write(self.config, token)).then(inventory);
 
-        let lanes = [
-            self.copy_lane(context, &config, token),
-            Lane::new(self.location.clone(), switch),
-            self.start_lane(context),
-        ];
-        let titles = [
-            ("copy", format!("Stop {name}, then copy and compare its data")),
-            ("switch", format!("Switch {name} to the copy, and move the old files aside")),
-            ("resume", format!("Start {name} on the copy")),
-        ];
-        plan.steps.extend(
-            titles
-                .into_iter()
-                .zip(lanes)
-                .map(|((key, title), lane)| Step::new(format!("{key}_{name}"), title, vec![lane])),
-        );
+        let step = |key: &str, title: String, lane| Step::new(format!("{key}_{name}"), title, vec![lane]);
+        let (copy, switch) = (self.copy_lane(context, &config, token), Lane::new(self.location.clone(), switch));
+        let start = step("resume", format!("Start {name} on the copy"), self.start_lane(context));
+        let has_exited = Run::new(["/bin/sh", "-c", EXITED_SCRIPT, "exited", &self.config.unit]).with_timeout(90);
+        let test = Lane::new(self.location.clone(), ReversibleActions::run(has_exited));
+        plan.steps.extend([
+            step("copy", format!("Stop {name}, then copy and compare its data"), copy),
+            step("switch", format!("Switch {name} to the copy, and move the old files aside"), switch),
+            Step { fallback: Some(Fallback { test, earlier_steps: 2 }), ..start },
+        ]);
         plan.hosts.extend(self.member.host.as_ref().map(|host| host.id.clone()));
         plan.expected_seconds +=
             8 + u32::try_from(self.transfers.iter().map(|transfer| transfer.disk.needed).sum::<u64>() >> 26)
@@ -246,7 +243,7 @@ impl<'a> Move<'a> {
 
         let mut undo = Vec::new();
         for transfer in &self.transfers {
-            actions.push(transfer.run("copy", [&transfer.from.files, &transfer.to.scratch], self.owner()));
+            actions.push(transfer.copy(self.owner()));
             undo.push(Run::new(["rm", "-rf", &transfer.to.scratch]).with_timeout(120).into());
         }
         if self.new.data != self.old.data {
@@ -270,7 +267,7 @@ impl<'a> Move<'a> {
     fn switch_files(&self) -> ReversibleActions {
         let mut work = ReversibleActions::default();
         for transfer @ Transfer { from, to, .. } in &self.transfers {
-            let moves = |source, destination| transfer.run("move", [source, destination], self.owner());
+            let moves = |source, destination| transfer.rename([source, destination], self.owner());
             work = work.then(ReversibleActions {
                 actions: vec![
                     moves(&to.scratch, &to.files),
@@ -295,10 +292,7 @@ impl<'a> Move<'a> {
         let (service, mut down) = (self.member.service(), context.down_member_names());
         down.retain(|name| *name != self.member.name());
         let restart = membership::restart_actions(&context.target(), &down, self.member);
-        let copies = self
-            .transfers
-            .iter()
-            .map(|transfer| transfer.run("copy", [&transfer.to.files, &transfer.from.aside], self.owner()));
+        let copies = self.transfers.iter().map(|transfer| transfer.copy_back(self.owner()));
 
         let moved = self.transfers.iter().map(|transfer| transfer.to.files.as_str());
         let opened = access::require_open(&self.config.unit, moved);

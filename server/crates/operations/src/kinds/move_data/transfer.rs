@@ -27,6 +27,8 @@ pub(super) struct Place {
     pub scratch: String,
     /// Cleanup lists this directory.
     pub aside: String,
+    /// A rollback keeps the files from before the move here.
+    pub outdated: String,
 }
 
 impl Directories {
@@ -37,6 +39,7 @@ impl Directories {
             files: format!("{root}{below}"),
             scratch: format!("{root}/.quorate-{token}-{name}"),
             aside: format!("{root}/aside-{token}{below}"),
+            outdated: format!("{root}/aside-{token}-outdated-{name}"),
         };
         let wal =
             self.wal.as_ref().map_or_else(|| place(&self.data, "wal", "/member/wal"), |wal| place(wal, "wal", ""));
@@ -143,11 +146,23 @@ impl Transfer {
         Effect::Guard { condition, otherwise: format!("{mount} is no longer mounted, or {files} has files") }.into()
     }
 
-    /// Runs `files.sh`.
-    pub fn run(&self, verb: &str, [from, to]: [&String; 2], [owner, group]: [&String; 2]) -> Action {
+    pub fn copy(&self, owner: [&String; 2]) -> Action {
+        self.run("copy", [&self.from.files, &self.to.scratch], owner, "").into()
+    }
+
+    /// Replaces the files that were moved aside with the current ones.
+    pub fn copy_back(&self, owner: [&String; 2]) -> Action {
+        self.run("copy", [&self.to.files, &self.from.aside], owner, &self.from.outdated).into()
+    }
+
+    pub fn rename(&self, directories: [&String; 2], owner: [&String; 2]) -> Action {
+        self.run("move", directories, owner, "").into()
+    }
+
+    fn run(&self, verb: &str, [from, to]: [&String; 2], [owner, group]: [&String; 2], outdated: &str) -> Run {
         // The database can grow until a rollback, and the comparison reads it again.
         let seconds = processing_timeout_seconds(self.disk.needed.saturating_mul(4));
-        Run::new(["/bin/sh", "-c", FILES_SCRIPT, "files", verb, from, to, owner, group]).with_timeout(seconds).into()
+        Run::new(["/bin/sh", "-c", FILES_SCRIPT, "files", verb, from, to, owner, group, outdated]).with_timeout(seconds)
     }
 }
 
@@ -204,7 +219,7 @@ mod tests {
         let run = |verb: &str, from: &str, to: &str| {
             let ids = [nix::unistd::getuid().to_string(), nix::unistd::getgid().to_string()];
             let mut command = std::process::Command::new("sh");
-            command.args(["-c", FILES_SCRIPT, "files", verb]).args([path(from), path(to)]).args(ids);
+            command.args(["-c", FILES_SCRIPT, "files", verb]).args([path(from), path(to)]).args(ids).arg(path("kept"));
             command.output().unwrap().status.success()
         };
         for (name, text) in
@@ -217,6 +232,8 @@ mod tests {
 
         assert!(!run("copy", "empty", "aside-t") && path("aside-t/0.wal").exists());
         assert!(run("copy", "new/member/snap", "aside-t") && !path("aside-t/0.wal").exists());
+        assert!(run("copy", "new/member/snap", "aside-t"));
+        assert_eq!(fs::read_to_string(path("kept/db")).unwrap(), "outdated");
         assert!(run("move", "aside-t", "old/member/snap") && run("move", "aside-t", "old/member/snap"));
         assert_eq!(fs::read_to_string(path("old/member/snap/db")).unwrap(), "current");
     }
