@@ -357,6 +357,28 @@ async fn soak_member_that_starts_empty_is_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_copy_outlasts_a_channel_timeout_and_a_console_restart() {
+    let mut env = LabEnv::new(1).await;
+    let host = &env.lab.hosts()[0];
+    let limit = "echo 'ChannelTimeout session:*=5' >/etc/ssh/sshd_config.d/timeout.conf && sshd -t";
+    env.lab.exec(host, &format!("{limit} && systemctl restart ssh")).await;
+    let slow = r#"case $2 in */db) exec 3<"$2"; echo >>/run/compared; sleep 20 ;; esac; exec /usr/bin/cmp "$@""#;
+    env.lab.fake_program(host, "cmp", slow).await;
+    // Only a new connection has the timeout.
+    env.app.restart().await;
+    let params = env.install_params("demo");
+    let mut cluster = LabCluster::install(env, 1, params).await;
+
+    let params = json!({"cluster": cluster.id, "data_dir": "/srv/etcd"});
+    let operation = cluster.env.app.start_operation("move_data", params).await;
+    until(TIMEOUT, "the copy runs", async || cluster.exec(0, "ls /run").await.contains("compared")).await;
+    cluster.env.app.restart().await;
+
+    let detail = cluster.env.app.wait_and_assert_state(&operation, "done").await;
+    assert_eq!(cluster.exec(0, "wc -l </run/compared").await, "1\n", "{}", detail["output"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));

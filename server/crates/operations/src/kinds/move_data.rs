@@ -25,7 +25,7 @@ use quorate_domain::operations::moves::MoveDataParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::collections::BTreeSet;
 use std::path::Path;
-use transfer::{Directories, Transfer, has_files_guard};
+use transfer::{Directories, Transfer, has_files_guard, is_copying};
 
 const KIND: OperationKind = OperationKind::MoveData;
 const EXITED_SCRIPT: &str = include_str!("move_data/exited.sh");
@@ -225,7 +225,9 @@ impl<'a> Move<'a> {
         let ports = self.member.record.as_ref().map_or([0; 2], crate::restoring::ports);
         let condition = service.is_stopped(&self.old.data, ports);
         let stopped = Effect::Guard { condition, otherwise: "etcd is still running. Stop it, then retry".into() };
-        [service.hold(), vec![service.stop(STOP_TIMEOUT_SECONDS), stopped.into()]].concat()
+        // The job of an earlier attempt has etcd's files open, and has passed this guard.
+        let stopped = Action::from(stopped).unless(is_copying(&self.transfers));
+        [service.hold(), vec![service.stop(STOP_TIMEOUT_SECONDS), stopped]].concat()
     }
 
     /// A failure, such as a full disk, starts the member again on its old files.

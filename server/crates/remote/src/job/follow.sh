@@ -9,6 +9,8 @@ while :; do
     read -r rc <"$dir/rc"
     end="exited $rc"
   elif [ $((n % 20)) = 19 ]; then
+    # sshd's ChannelTimeout closes a silent channel.
+    printf ' ' >&2
     case $(systemctl show -p ActiveState -p Job "$unit.service") in
       *ActiveState=activ*|*ActiveState=deactiv*|*ActiveState=reload*|*Job=[1-9]*) ;;
       *) [ -e "$dir/rc" ] && continue; end=lost ;;

@@ -147,12 +147,12 @@ impl Transfer {
     }
 
     pub fn copy(&self, owner: [&String; 2]) -> Action {
-        self.run("copy", [&self.from.files, &self.to.scratch], owner, "").into()
+        self.run("copy", [&self.from.files, &self.to.scratch], owner, "").as_job().into()
     }
 
     /// Replaces the files that were moved aside with the current ones.
     pub fn copy_back(&self, owner: [&String; 2]) -> Action {
-        self.run("copy", [&self.to.files, &self.from.aside], owner, &self.from.outdated).into()
+        self.run("copy", [&self.to.files, &self.from.aside], owner, &self.from.outdated).as_job().into()
     }
 
     pub fn rename(&self, directories: [&String; 2], owner: [&String; 2]) -> Action {
@@ -164,6 +164,13 @@ impl Transfer {
         let seconds = processing_timeout_seconds(self.disk.needed.saturating_mul(4));
         Run::new(["/bin/sh", "-c", FILES_SCRIPT, "files", verb, from, to, owner, group, outdated]).with_timeout(seconds)
     }
+}
+
+/// `files.sh` locks its source.
+pub(super) fn is_copying(transfers: &[Transfer]) -> Condition {
+    let script = r#"for source; do [ ! -d "$source" ] || flock --nonblock "$source" true || exit 0; done; exit 1"#;
+    let sources = transfers.iter().flat_map(|transfer| [transfer.from.files.as_str(), transfer.to.files.as_str()]);
+    Condition::succeeds(["/bin/sh", "-c", script, "sh"].into_iter().chain(sources))
 }
 
 /// Without this guard, a move from an unmounted disk would look complete.
