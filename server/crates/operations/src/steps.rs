@@ -43,7 +43,7 @@ impl ReversibleActions {
 /// uses the condition to avoid removing files that the step refused to touch.
 pub fn start_marker(token: &str, step: &str) -> (ReversibleActions, Condition) {
     let dir = undo_dir(token);
-    let marker = format!("{dir}/begun-{step}");
+    let marker = start_marker_path(token, step);
     // Use a single script, because each command costs an SSH round trip.
     let script = "install -d -m 0700 \"$1\" && : >>\"$2\" && sync \"$2\"";
     let actions = ReversibleActions {
@@ -51,6 +51,10 @@ pub fn start_marker(token: &str, step: &str) -> (ReversibleActions, Condition) {
         undo: vec![Run::new(["rm", "-f", &marker]).into()],
     };
     (actions, Condition::absent(&marker))
+}
+
+pub(crate) fn start_marker_path(token: &str, step: &str) -> String {
+    format!("{}/begun-{step}", undo_dir(token))
 }
 
 /// The directory on hosts for uploaded and replaced files. It differs from the console's data directory, so that a

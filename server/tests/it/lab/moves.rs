@@ -379,6 +379,29 @@ async fn soak_copy_outlasts_a_channel_timeout_and_a_console_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_running_and_crashed_members_leave_a_full_root_disk() {
+    let env = LabEnv::new(3).await;
+    join_all(env.lab.hosts()[..2].iter().map(|host| env.lab.use_volatile_disk(host))).await;
+    let params = env.install_params("demo");
+    let cluster = LabCluster::install(env, 3, params).await;
+    cluster.exec(0, "etcdctl put kept yes").await;
+
+    // etcd has no next WAL segment if the disk was already full at its start.
+    for (host, healthy, script) in [(0, 3, "true"), (1, 2, "systemctl stop etcd; rm -f /var/lib/etcd/member/wal/*.tmp")]
+    {
+        let members = [cluster.member_id(cluster.host(host)).await];
+        cluster.exec(host, &format!("mkdir /mnt/fast; mount -t tmpfs -o size=400m none /mnt/fast; {script}")).await;
+        cluster.env.lab.fill_disk(cluster.host(host)).await;
+        cluster.wait_for_voters(healthy, 3).await;
+
+        let params = json!({"cluster": cluster.id, "members": members, "data_dir": "/mnt/fast/etcd"});
+        cluster.run("move_data", params).await;
+        cluster.wait_healthy(3).await;
+        assert_eq!(cluster.exec(host, "etcdctl get --consistency=s --print-value-only kept").await, "yes\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));

@@ -6,6 +6,7 @@
 //! member's three steps are rolled back without the user.
 
 mod access;
+mod full_disk;
 mod transfer;
 
 use crate::config::MemberConfig;
@@ -17,7 +18,7 @@ use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Fallback, Lane, Plan, Step};
 use crate::restoring::settings;
 use crate::service::STOP_TIMEOUT_SECONDS;
-use crate::steps::{ReversibleActions, start_marker};
+use crate::steps::ReversibleActions;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::OperationKind;
@@ -73,6 +74,7 @@ async fn inspect<'a>(member: &'a ClusterMember, params: &MoveDataParams) -> Resu
     for root in planned.new_roots() {
         planned.checks.push(access::check(host, &member.name(), &config, &root).await);
     }
+    planned.checks.extend(full_disk::check(host, &member.name(), &planned.old).await?);
     Ok(planned)
 }
 
@@ -233,7 +235,7 @@ impl<'a> Move<'a> {
     /// A failure, such as a full disk, starts the member again on its old files.
     fn copy_lane(&self, context: &PlanningContext, new_config: &MemberConfig, token: &str) -> Lane {
         let (service, [owner, group]) = (self.member.service(), self.owner());
-        let (marker, not_started) = start_marker(token, "copy_data");
+        let (marker, not_started) = full_disk::free_space_and_mark(service.as_ref(), &self.old, token);
         let mut actions: Vec<Action> = self.transfers.iter().map(Transfer::destination_guard).collect();
         for root in &self.new_roots() {
             actions.push(Run::new(["install", "-d", "-m", "0700", "-o", owner, "-g", group, root]).into());
