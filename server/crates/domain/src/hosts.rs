@@ -10,7 +10,9 @@ pub mod preflight;
 pub mod ssh_key;
 pub mod task;
 
-use crate::etcd::conf::{FENCE_DROP_IN, LOCAL_UNIT_PATH, MOUNTS_DROP_IN, OVERRIDE_DROP_IN, UNIT, UNIT_PATH};
+use crate::etcd::conf::{
+    FENCE_DROP_IN, LOCAL_UNIT_PATH, MOUNTS_DROP_IN, OLD_DISK_DROP_IN, OVERRIDE_DROP_IN, UNIT, UNIT_PATH,
+};
 use crate::etcd::version::{Arch, Version};
 use crate::hosts::packages::Packages;
 use crate::ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId};
@@ -329,7 +331,9 @@ impl EtcdFacts {
     /// The drop-ins that the console wrote for the settings of a member. A new member on this host does not inherit them.
     pub fn member_drop_ins(&self) -> impl Iterator<Item = &str> {
         let paths = self.unit_drop_ins.iter().map(String::as_str);
-        paths.filter(|path| matches!(path.rsplit('/').next(), Some(MOUNTS_DROP_IN | OVERRIDE_DROP_IN)))
+        paths.filter(|path| {
+            matches!(path.rsplit('/').next(), Some(MOUNTS_DROP_IN | OLD_DISK_DROP_IN | OVERRIDE_DROP_IN))
+        })
     }
 
     /// Returns the path for the console's unit and that file's current content. The path is [`LOCAL_UNIT_PATH`] if that

@@ -402,6 +402,23 @@ async fn soak_running_and_crashed_members_leave_a_full_root_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_member_starts_without_the_disk_that_its_data_has_left() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let move_to = |path: &str| json!({"cluster": cluster.id, "data_dir": path});
+    cluster.exec(0, &format!("etcdctl put kept yes; {MOUNT_DISK}")).await;
+    cluster.run("move_data", move_to("/mnt/fast/etcd")).await;
+    cluster
+        .set_directives(0, "WorkingDirectory=/mnt/fast/etcd\nProtectSystem=strict\nReadWritePaths=/mnt/fast/etcd")
+        .await;
+
+    let plan = cluster.plan("move_data", move_to("/srv/etcd")).await;
+    assert!(!plan["checks"].to_string().contains("old_disk"), "{}", plan["checks"]);
+    cluster.run("move_data", move_to("/srv/etcd")).await;
+    cluster.exec(0, "umount /mnt/fast && rmdir /mnt/fast && systemctl restart etcd").await;
+    assert_eq!(cluster.exec(0, "etcdctl get --print-value-only kept").await, "yes\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     let env = LabEnv::new(1).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));

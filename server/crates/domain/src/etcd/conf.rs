@@ -13,6 +13,8 @@ pub const FENCE_DROP_IN: &str = "quorate-fence.conf";
 pub const OVERRIDE_DROP_IN: &str = "zz-quorate.conf";
 /// The name of the drop-in that keeps a member from starting without the disks of its data.
 pub const MOUNTS_DROP_IN: &str = "quorate-mounts.conf";
+/// The name of the drop-in that lets a member start without the disk that its data has left.
+pub const OLD_DISK_DROP_IN: &str = "quorate-former-disk.conf";
 /// The drop-in that removes an adopted unit's start timeout. The last name in alphabetical order takes precedence.
 pub const START_TIMEOUT_DROP_IN: &str = "zz-quorate-start-timeout.conf";
 

@@ -1,7 +1,8 @@
-//! The drop-in that keeps a member from starting without the disks of its data. It would otherwise start empty.
+//! The drop-ins that make a member need exactly the disks of its data. Without one of them, it would start empty.
 
 use super::{ConfigFile, FileRole, MemberConfig};
-use quorate_domain::etcd::conf::MOUNTS_DROP_IN;
+use quorate_domain::etcd::conf::{MOUNTS_DROP_IN, OLD_DISK_DROP_IN};
+use std::collections::BTreeSet;
 
 const HEADER: &str = "# Written by Quorate when it moved etcd's data.\n";
 const ASSERTION: &str = "AssertPathIsMountPoint=";
@@ -23,8 +24,7 @@ impl MemberConfig {
 
     /// The paths in `ReadWritePaths=` without which the unit does not start, such as the data directory before a move.
     pub(crate) fn required_writable_paths(&self) -> Vec<String> {
-        let (paths, _) = self.directives().directives.remove("ReadWritePaths").unwrap_or_default();
-        paths
+        self.directive("ReadWritePaths")
             .split_whitespace()
             .filter(|path| path.starts_with('/') && !path.contains('%'))
             .map(str::to_owned)
@@ -46,9 +46,56 @@ impl MemberConfig {
             directories.iter().for_each(|directory| text += &format!("{WRITABLE}{directory}\n"));
         }
 
-        let path = format!("/etc/systemd/system/{}.d/{MOUNTS_DROP_IN}", self.unit);
-        let file = self.mounts_file().cloned().unwrap_or_else(|| ConfigFile::new(FileRole::DropIn, &path, ""));
-        self.with_files(self.with_file_text(&file, text))
+        self.with_files(self.with_file_text(&self.drop_in(MOUNTS_DROP_IN), text))
+    }
+
+    /// The file is empty if the unit does not have it yet.
+    fn drop_in(&self, name: &str) -> ConfigFile {
+        let new = || ConfigFile::new(FileRole::DropIn, &format!("/etc/systemd/system/{}.d/{name}", self.unit), "");
+        self.files.iter().find(|file| file.name() == name).cloned().unwrap_or_else(new)
+    }
+
+    fn directive(&self, name: &str) -> String {
+        self.directives().directives.remove(name).unwrap_or_default().0
+    }
+
+    fn required_working_directory(&self) -> Option<&String> {
+        (!self.directive("WorkingDirectory").starts_with('-')).then_some(&self.working_directory)
+    }
+
+    /// systemd does not start a unit whose working directory or writable path is missing, unless `-` precedes it.
+    pub(crate) fn with_optional_paths(&self, is_left: impl Fn(&str) -> bool) -> Result<Self, String> {
+        let mut lines = String::new();
+        if self.required_working_directory().is_some_and(|path| is_left(path)) {
+            lines += &format!("WorkingDirectory=-{}\n", self.directive("WorkingDirectory"));
+        }
+        if self.required_writable_paths().iter().any(|path| is_left(path)) {
+            let optional = |path: &str| if is_left(path) { format!("-{path}") } else { path.to_owned() };
+            let paths = Vec::from_iter(self.directive("ReadWritePaths").split_whitespace().map(optional));
+            lines +=
+                &format!("# This replaces the unit's list.\nReadWritePaths=\nReadWritePaths={}\n", paths.join(" "));
+        }
+        if lines.is_empty() {
+            return Ok(self.clone());
+        }
+
+        let file = self.drop_in(OLD_DISK_DROP_IN);
+        let earlier = if file.text.is_empty() { format!("{HEADER}[Service]\n") } else { file.text.clone() };
+        self.with_files(self.with_file_text(&file, earlier + &lines))
+    }
+
+    /// The paths, apart from the data, without which the unit does not start.
+    pub(crate) fn required_paths(&self) -> BTreeSet<String> {
+        let mut paths = BTreeSet::from_iter(self.required_writable_paths());
+        paths.extend(self.required_working_directory().into_iter().chain([&self.binary]).cloned());
+        paths.extend(self.files.iter().map(|file| file.path.clone()));
+        paths.extend(self.settings().keys().filter(|name| name.ends_with("-file")).filter_map(|name| self.path(name)));
+        for (name, (value, _)) in self.directives().directives {
+            if ["RequiresMountsFor", "Assert", "Condition"].iter().any(|prefix| name.starts_with(prefix)) {
+                paths.extend(value.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned));
+            }
+        }
+        paths
     }
 
     /// The configuration for a host that has only `mounts`.
@@ -78,5 +125,20 @@ mod tests {
             format!("{HEADER}[Unit]\n[Service]\nReadWritePaths=-/mnt/a/etcd\n")
         );
         assert_eq!(config.clone().requiring_only(&[]), Ok(config));
+    }
+
+    #[test]
+    fn paths_on_the_old_disk_become_optional_but_its_files_stay_required() {
+        let unit = "[Service]\nWorkingDirectory=/old/etcd\nReadWritePaths=/old/etcd /log\n\
+                    ExecStart=/usr/bin/etcd --cert-file=tls.pem\n";
+        let is_left = |path: &str| path.starts_with("/old");
+        let moved = member(&[("/etc/systemd/system/etcd.service", unit)]).with_optional_paths(is_left).unwrap();
+
+        assert_eq!(moved.sandbox_directives(), ["ReadWritePaths=-/old/etcd /log"]);
+        assert_eq!(
+            Vec::from_iter(moved.required_paths().into_iter().filter(|path| is_left(path))),
+            ["/old/etcd/tls.pem"]
+        );
+        assert_eq!(moved.with_optional_paths(is_left).as_ref(), Ok(&moved));
     }
 }

@@ -163,7 +163,7 @@ impl<'a> Move<'a> {
             let same_disk = self.transfers.iter().filter(|other| other.disk.mount_point == transfer.disk.mount_point);
             plan.checks.push(transfer.check(&name, same_disk.map(|other| other.disk.needed).sum()));
         }
-        plan.checks.extend(self.checks.iter().cloned());
+        plan.checks.extend(self.checks.iter().cloned().chain(self.old_disk_check(&config)));
         plan.checks.dedup();
 
         let undo = vec![ClusterUpdate::members(records.to_vec())];
@@ -205,7 +205,28 @@ impl<'a> Move<'a> {
         let mounts = Vec::from_iter(mounts.into_iter().filter(|mount| mount != "/"));
 
         let changes = [("data-dir", Some(self.new.data.clone())), ("wal-dir", self.new.wal.clone())];
-        self.config.with(&changes)?.with_mounts(&mounts, &directories)
+        self.config.with(&changes)?.with_optional_paths(|path| self.is_left(path))?.with_mounts(&mounts, &directories)
+    }
+
+    /// Whether `path` can disappear with a directory or a disk that the member no longer uses.
+    fn is_left(&self, path: &str) -> bool {
+        let is_used = |parent: &Path| {
+            [&self.new.data].into_iter().chain(&self.new.wal).any(|directory| Path::new(directory).starts_with(parent))
+        };
+        let path = Path::new(path);
+        self.transfers.iter().any(|transfer| {
+            let (root, mount) = (Path::new(&transfer.from.root), Path::new(&transfer.disk.old_mount_point));
+            // The parent can be a link to the disk, as in Debian's /var/lib/etcd/default.
+            (root.parent() == Some(path) && !is_used(path))
+                || [root, mount].into_iter().any(|old| path.starts_with(old) && !is_used(old))
+        })
+    }
+
+    fn old_disk_check(&self, new_config: &MemberConfig) -> Option<Check> {
+        let paths = Vec::from_iter(new_config.required_paths().into_iter().filter(|path| self.is_left(path)));
+        let message = format!("after the move, etcd still needs {}", paths.join(", "));
+        let advice = "Keep the old disk and directory until the unit and etcd's settings no longer name these paths";
+        (!paths.is_empty()).then(|| Check::new("old_disk", self.member.name(), Verdict::Warn, message, advice))
     }
 
     fn new_roots(&self) -> BTreeSet<String> {
