@@ -115,6 +115,7 @@ pub(crate) fn MoveData() -> AnyView {
                 members: members.selected()?,
                 data_dir,
                 wal_dir,
+                accept_unsafe_disk: false,
                 token: String::new(),
             };
             plan_request(OperationKind::MoveData, &params)

@@ -241,7 +241,12 @@ async fn soak_running_and_stopped_members_leave_a_full_disk() {
     let cluster = LabCluster::with_members(3).await;
     let move_one = async |host: usize, directory: &str| {
         let members = [cluster.member_id(cluster.host(host)).await];
-        cluster.run("move_data", json!({"cluster": cluster.id, "members": members, "data_dir": directory})).await;
+        cluster
+            .run(
+                "move_data",
+                json!({"cluster": cluster.id, "members": members, "data_dir": directory, "accept_unsafe_disk": true}),
+            )
+            .await;
     };
     for (host, healthy, script) in [(0, 3, "true"), (1, 2, "systemctl stop etcd")] {
         cluster
@@ -261,7 +266,7 @@ async fn soak_running_and_stopped_members_leave_a_full_disk() {
 async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes() {
     let cluster = LabCluster::with_members(3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
-    let params = json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"});
+    let params = json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "accept_unsafe_disk": true});
     let leader = cluster.leader_index().await;
     for host in (0..3).filter(|host| *host != leader) {
         cluster.exec(host, MOUNT_DISK).await;
@@ -394,7 +399,7 @@ async fn soak_running_and_crashed_members_leave_a_full_root_disk() {
         cluster.env.lab.fill_disk(cluster.host(host)).await;
         cluster.wait_for_voters(healthy, 3).await;
 
-        let params = json!({"cluster": cluster.id, "members": members, "data_dir": "/mnt/fast/etcd"});
+        let params = json!({"cluster": cluster.id, "members": members, "data_dir": "/mnt/fast/etcd", "accept_unsafe_disk": true});
         cluster.run("move_data", params).await;
         cluster.wait_healthy(3).await;
         assert_eq!(cluster.exec(host, "etcdctl get --consistency=s --print-value-only kept").await, "yes\n");

@@ -47,6 +47,14 @@ pub const MISSING_DISK: Acceptance = Acceptance {
     label: "Accept a member without the data disk",
 };
 
+pub const UNSAFE_DISK: Acceptance = Acceptance {
+    kinds: &[Kind::MoveData],
+    check: "file_system",
+    verdict: Verdict::Fail,
+    parameter: "accept_unsafe_disk",
+    label: "Accept that the member can lose data",
+};
+
 /// Without it, the keys are skipped, so the check is only a warning.
 pub const PERMANENT_KEYS: Acceptance = Acceptance {
     kinds: &[Kind::ImportKeys, Kind::CopyKeys],
@@ -63,7 +71,10 @@ impl Acceptance {
             acceptance.kinds.contains(&kind)
                 && checks.iter().any(|check| check.name == acceptance.check && check.verdict == acceptance.verdict)
         };
-        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS, MISSING_DISK].into_iter().filter(applies).collect()
+        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS, MISSING_DISK, UNSAFE_DISK]
+            .into_iter()
+            .filter(applies)
+            .collect()
     }
 
     /// An accepted failure remains in the plan as a warning. Any other failure names the parameter.

@@ -77,6 +77,9 @@ pub struct MoveDataParams {
     /// The new WAL directory; empty to keep the current setting.
     #[serde(default)]
     pub wal_dir: String,
+    /// Accept a destination in memory or on a network file system, such as NFS.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_unsafe_disk: bool,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -101,6 +104,18 @@ impl MoveDataParams {
     }
 }
 
+/// Why a file system of this type, as `findmnt` names it, endangers a member's data.
+pub fn file_system_risk(kind: &str) -> Option<&'static str> {
+    match kind.trim_start_matches("fuse.") {
+        "tmpfs" | "ramfs" => Some("is in memory, so the member loses its data at the next boot"),
+        "nfs" | "nfs4" | "cifs" | "smb3" | "9p" | "ceph" | "ceph-fuse" | "glusterfs" | "lustre" | "sshfs" | "s3fs"
+        | "gcsfuse" | "rclone" => {
+            Some("is a network file system, where an outage stalls etcd and can lose its locks and writes")
+        }
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,7 +130,14 @@ mod tests {
     fn data_needs_a_destination_of_its_own() {
         let invalid = |data_dir: &str, wal_dir: &str| {
             let (cluster, data_dir, wal_dir) = (ClusterId::from_random([1; 10]), data_dir.into(), wal_dir.into());
-            let params = MoveDataParams { cluster, members: Vec::new(), data_dir, wal_dir, token: String::new() };
+            let params = MoveDataParams {
+                cluster,
+                members: Vec::new(),
+                data_dir,
+                wal_dir,
+                accept_unsafe_disk: false,
+                token: String::new(),
+            };
             Vec::from_iter(params.validate().into_iter().map(|error| error.field)).join(" ")
         };
         assert_eq!([invalid("/mnt/etcd", ""), invalid("", "/mnt/wal"), invalid("/mnt/etcd", "/mnt/etcd/wal")], [""; 3]);

@@ -22,6 +22,7 @@ use crate::steps::ReversibleActions;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::acceptance::UNSAFE_DISK;
 use quorate_domain::operations::moves::MoveDataParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::collections::BTreeSet;
@@ -91,7 +92,7 @@ fn build_plan(
 
     let mut records = context.records_without(&[]);
     for (member, planned) in moves {
-        let result = planned.and_then(|planned| planned.add_to(&mut plan, context, &mut records, &params.token));
+        let result = planned.and_then(|planned| planned.add_to(&mut plan, context, &mut records, params));
         if let Err(reason) = result {
             let advice = "Correct this, or leave the member out";
             plan.checks.push(Check::new("settings", member.name(), Verdict::Fail, reason.to_string(), advice));
@@ -151,18 +152,20 @@ impl<'a> Move<'a> {
         plan: &mut Plan,
         context: &PlanningContext,
         records: &mut [ClusterMemberRecord],
-        token: &str,
+        params: &MoveDataParams,
     ) -> Result<(), CallError> {
         if self.transfers.is_empty() {
             return Ok(());
         }
-        let (name, config) = (self.member.name(), self.new_config()?);
+        let (name, config, token) = (self.member.name(), self.new_config()?, &params.token);
 
         plan.checks.push(membership::restart_check(context, self.member));
         for transfer in &self.transfers {
             let same_disk = self.transfers.iter().filter(|other| other.disk.mount_point == transfer.disk.mount_point);
             plan.checks.push(transfer.check(&name, same_disk.map(|other| other.disk.needed).sum()));
         }
+        let risks = self.transfers.iter().filter_map(|transfer| transfer.file_system_check(&name));
+        plan.checks.extend(risks.map(|check| UNSAFE_DISK.apply(check, params.accept_unsafe_disk)));
         plan.checks.extend(self.checks.iter().cloned().chain(self.old_disk_check(&config)));
         plan.checks.dedup();
 
@@ -338,16 +341,33 @@ pub(crate) mod tests {
     use crate::membership::sample;
 
     fn plan_for(data_dir: &str, free: u64) -> Plan {
+        plan_on("xfs", false, data_dir, free)
+    }
+
+    fn plan_on(file_system: &str, accept_unsafe_disk: bool, data_dir: &str, free: u64) -> Plan {
         let mut context = sample::context(3, &[]);
         context.members.iter_mut().for_each(|member| sample::append(member, "data-dir: /var/lib/etcd\n"));
         let (cluster, data_dir, token) = (context.record.id.clone(), data_dir.into(), "tok".into());
-        let params = MoveDataParams { cluster, members: Vec::new(), data_dir, wal_dir: String::new(), token };
+        let params = MoveDataParams {
+            cluster,
+            members: Vec::new(),
+            data_dir,
+            wal_dir: String::new(),
+            accept_unsafe_disk,
+            token,
+        };
 
         let mut moves = Vec::new();
         for member in context.leader_last(|_| true) {
             let mut planned = Move::new(member, &params).expect("a systemd member");
             for transfer in &mut planned.transfers {
-                transfer.disk = Disk { needed: 60, free, mount_point: "/mnt/fast".into(), ..Disk::default() };
+                transfer.disk = Disk {
+                    needed: 60,
+                    free,
+                    mount_point: "/mnt/fast".into(),
+                    file_system: file_system.into(),
+                    ..Disk::default()
+                };
             }
             moves.push((member, Ok(planned)));
         }
@@ -376,5 +396,13 @@ pub(crate) mod tests {
     fn database_and_wal_must_fit_together_and_must_go_somewhere_else() {
         assert!(!plan_for("/mnt/fast/etcd", 119).can_start());
         assert!(!plan_for("/var/lib/etcd", 120).can_start());
+    }
+
+    #[test]
+    fn network_and_memory_file_systems_need_an_acceptance() {
+        for file_system in ["nfs4", "fuse.glusterfs", "tmpfs"] {
+            let can_start = |is_accepted| plan_on(file_system, is_accepted, "/mnt/fast/etcd", 120).can_start();
+            assert_eq!([false, true].map(can_start), [false, true], "{file_system}");
+        }
     }
 }

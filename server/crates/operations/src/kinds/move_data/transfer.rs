@@ -3,6 +3,8 @@
 use crate::effect::{Action, Condition, Effect, Run};
 use crate::error::CallError;
 use crate::steps::restore::processing_timeout_seconds;
+use quorate_domain::operations::acceptance::UNSAFE_DISK;
+use quorate_domain::operations::moves::file_system_risk;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::format_bytes;
 use quorate_remote::{Command, Host};
@@ -70,7 +72,7 @@ pub(super) struct Disk {
     /// Whether others have files in the configured directory.
     pub is_shared: bool,
     pub is_mounted_at_boot: bool,
-    pub is_in_memory: bool,
+    pub file_system: String,
     pub mount_point: String,
     /// The mount point of the source.
     pub old_mount_point: String,
@@ -90,7 +92,7 @@ impl Disk {
             has_files: files != "0",
             is_shared: foreign != "0",
             is_mounted_at_boot: at_boot == "yes",
-            is_in_memory: matches!(kind, "tmpfs" | "ramfs"),
+            file_system: kind.to_owned(),
             mount_point: mount_point.to_owned(),
             old_mount_point: old_mount_point.to_owned(),
         })
@@ -127,8 +129,6 @@ impl Transfer {
                 format!("{root} is on the root file system"),
                 "If it should be on another disk, mount that first",
             )
-        } else if self.disk.is_in_memory {
-            (Verdict::Warn, format!("{mount_point} is in memory"), "The member loses its data at the next boot")
         } else if !self.disk.is_mounted_at_boot {
             let message = format!("neither /etc/fstab nor a mount unit has {mount_point}");
             (Verdict::Warn, message, "Make sure that a boot mounts it, because etcd does not start without it")
@@ -136,6 +136,12 @@ impl Transfer {
             (Verdict::Pass, space, "")
         };
         Check::new("destination", member, verdict, message, advice)
+    }
+
+    pub fn file_system_check(&self, member: &str) -> Option<Check> {
+        let Disk { mount_point, file_system, .. } = &self.disk;
+        let message = format!("{mount_point} ({file_system}) {}", file_system_risk(file_system)?);
+        Some(Check::new(UNSAFE_DISK.check, member, Verdict::Fail, message, "Use a local disk or a block device"))
     }
 
     /// The disk can be unmounted or used between the review and the step.
