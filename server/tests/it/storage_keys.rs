@@ -67,7 +67,8 @@ async fn snapshots_stay_encrypted_and_readable_when_the_keys_of_their_bucket_cha
         assert_eq!(format!("{:x}", Sha256::digest(bytes)), snapshot["sha256"].expect_str());
     }
     let changes = fixture.app.audit_log().await.into_iter().filter(|row| row.starts_with("vault.change_keys|ok|"));
-    assert_eq!(changes.count(), 2);
+    let (local, bucket): (Vec<_>, Vec<_>) = changes.partition(|row| row.contains("|local|"));
+    assert_eq!((local.len(), bucket.len()), (2, 2), "local storage follows both keys, and stays encrypted");
 
     let backups = &fixture.app.console.backups;
     let permit = fixture.app.console.auth.permit(&Actor::cli(), Scope::Global).await;

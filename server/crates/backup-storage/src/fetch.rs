@@ -24,7 +24,7 @@ impl Vault {
         let path = to.to_owned();
         let sink = spawn_blocking(move || LocalDir::create_sink_at(&path)).await;
         let sink = sink.unwrap_or_else(|_| Err(VaultError::aborted(name)))?;
-        let mut writer = Writer::new(name.to_owned(), ContentKind::Other, sink, None).expecting_sha256(sha256);
+        let mut writer = Writer::new(name.to_owned(), ContentKind::Other, sink, Vec::new()).expecting_sha256(sha256);
         loop {
             let result = match source.try_next().await {
                 Ok(Some(chunk)) => writer.write(chunk).await,

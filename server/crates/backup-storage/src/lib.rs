@@ -18,7 +18,9 @@ mod vault;
 mod writer;
 
 pub use checksums::{ContentKind, InvalidDatabase, StreamSummary, StreamVerifier};
-pub use encryption::{add_identities, decrypt_if_encrypted, generate_identity, recipients_of};
+pub use encryption::{
+    add_console_identity, add_identities, decrypt_if_encrypted, generate_identity, has_console_identity, recipients_of,
+};
 pub use error::VaultError;
 pub use s3::AwsChain;
 pub use unpack::{Unpacked, UnpackedDatabase, unpack};

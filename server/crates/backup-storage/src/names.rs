@@ -54,6 +54,11 @@ pub fn configurations(snapshot: &str) -> String {
     }
 }
 
+/// The encrypted form of a plain name, or the reverse.
+pub fn counterpart(name: &str) -> String {
+    name.strip_suffix(AGE_SUFFIX).map_or_else(|| format!("{name}{AGE_SUFFIX}"), str::to_owned)
+}
+
 pub fn is_encrypted(name: &str) -> bool {
     name.ends_with(AGE_SUFFIX)
 }

@@ -58,7 +58,8 @@ pub struct FileStream {
 #[derive(Clone)]
 pub struct Vault {
     pub(crate) backend: Backend,
-    recipient: Option<Recipient>,
+    /// Empty if new files are not encrypted.
+    recipients: Vec<Recipient>,
     identities: Option<Arc<[Identity]>>,
 }
 
@@ -103,14 +104,17 @@ impl Vault {
                 Backend::S3(Bucket::new(&settings)?)
             }
         };
-        let recipient = recipient.map(encryption::parse_recipient).transpose()?;
-        let identities = secrets.identity.as_ref().map(encryption::parse_identities).transpose()?.map(Arc::from);
-        Ok(Self { backend, recipient, identities })
+        let mut recipients = Vec::from_iter(recipient.map(encryption::parse_recipient).transpose()?);
+        let identities = secrets.identity.as_ref().map(encryption::parse_identities).transpose()?;
+        if recipient.is_some() && secrets.identity.as_ref().is_some_and(encryption::has_console_identity) {
+            recipients.extend(identities.as_ref().and_then(|all| all.last()).map(Identity::to_public));
+        }
+        Ok(Self { backend, recipients, identities: identities.map(Arc::from) })
     }
 
     /// Whether new snapshots are encrypted. Their names must then end in `.age`.
     pub fn encrypts(&self) -> bool {
-        self.recipient.is_some()
+        !self.recipients.is_empty()
     }
 
     pub fn can_decrypt(&self) -> bool {
@@ -154,7 +158,7 @@ impl Vault {
             Backend::Local(dir) => self.run_blocking(dir, move |dir| dir.create(&owned_name, expected)).await?,
             Backend::S3(bucket) => bucket.create(name).await?,
         };
-        Ok(Writer::new(name.to_owned(), kind, sink, self.recipient.clone()))
+        Ok(Writer::new(name.to_owned(), kind, sink, self.recipients.clone()))
     }
 
     /// Writes a whole stream, like [`Self::writer`] followed by `finish`. Cancelling it leaves no file.
@@ -209,11 +213,11 @@ impl Vault {
     async fn replace(&self, name: &str, mut bytes: Vec<u8>) -> Result<u64, VaultError> {
         check_name(name)?;
         if names::is_encrypted(name) {
-            let recipient = self.recipient.as_ref().ok_or_else(|| VaultError::Setting {
-                field: "recipient",
-                message: format!("Cannot encrypt {name}: the backup storage has no age recipient"),
-            })?;
-            bytes = age::encrypt(recipient, &bytes).map_err(|error| encoding_error(name, error))?;
+            if !self.encrypts() {
+                let message = format!("Cannot encrypt {name}: the backup storage has no age recipient");
+                return Err(VaultError::Setting { field: "recipient", message });
+            }
+            bytes = encryption::encrypt(&bytes, &self.recipients).map_err(|error| encoding_error(name, error))?;
         }
 
         let stored_bytes = bytes.len() as u64;

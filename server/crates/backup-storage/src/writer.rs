@@ -79,11 +79,11 @@ impl std::fmt::Debug for Writer {
 
 #[quorate_macros::boxed_futures]
 impl Writer {
-    pub(crate) fn new(name: String, kind: ContentKind, sink: Box<dyn Sink>, recipient: Option<Recipient>) -> Self {
+    pub(crate) fn new(name: String, kind: ContentKind, sink: Box<dyn Sink>, recipients: Vec<Recipient>) -> Self {
         let (commands, command_receiver) = mpsc::channel(QUEUE_DEPTH);
         let (hash_sender, mut batches) = mpsc::channel::<Batch>(QUEUE_DEPTH);
         let owned_name = name.clone();
-        let write_thread = Some(spawn_blocking(move || write(&owned_name, sink, recipient.as_ref(), command_receiver)));
+        let write_thread = Some(spawn_blocking(move || write(&owned_name, sink, &recipients, command_receiver)));
         let hash_thread = spawn_blocking(move || {
             let mut verifier = StreamVerifier::new(kind);
             while let Some(batch) = batches.blocking_recv() {
@@ -187,14 +187,14 @@ impl Writer {
 fn write(
     name: &str,
     sink: Box<dyn Sink>,
-    recipient: Option<&Recipient>,
+    recipients: &[Recipient],
     mut commands: mpsc::Receiver<WriteCommand>,
 ) -> Result<u64, VaultError> {
     let to_error = |error: std::io::Error| {
         wrapped_vault_error(&error)
             .unwrap_or_else(|| VaultError::Local { path: name.to_owned(), message: error.to_string() })
     };
-    let mut writer = EncryptingWriter::new(sink, recipient).map_err(to_error)?;
+    let mut writer = EncryptingWriter::new(sink, recipients).map_err(to_error)?;
     while let Some(command) = commands.blocking_recv() {
         match command {
             WriteCommand::Write(batch) => {

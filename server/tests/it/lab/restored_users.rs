@@ -4,7 +4,7 @@ use super::cluster::LabCluster;
 use crate::ctl::Ctl;
 use crate::support::assert_contains_all;
 use quorate_testkit::app::text;
-use quorate_testkit::json::ValueExt;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::until::until;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -184,4 +184,26 @@ async fn soak_console_that_is_root_by_its_certificate_keeps_that_user_after_a_ro
 
     assert!(user.is_string() && user != "quorate", "{user}");
     assert_eq!(cluster.get("/etcd-auth").await["console_user"], user);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restore_keeps_the_current_users_without_the_identity_of_the_default_storage() {
+    let (offsite, cluster) = (tempfile::tempdir().unwrap(), LabCluster::with_hosts(1, 1).await);
+    let app = &cluster.env.app;
+    cluster.assert_console_can_write("/kept").await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+    set_password(&cluster, "app", "first").await;
+
+    let place = json!({"kind": "local", "directory": offsite.path().join("storage")});
+    let storage = json!({"name": "offsite", "place": place, "recipient": crate::console_loss::RECIPIENT});
+    app.try_put("/console/default-vault", json!({"vault": app.post("/vaults", storage).await["id"]}))
+        .await
+        .assert_success();
+    app.wait_for(&format!("/snapshots/{snapshot}"), |snapshot| snapshot["encrypted"] == true).await;
+
+    cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    cluster.wait_healthy(1).await;
+    assert!(cluster.can_write("app:first", "/a").await && !cluster.can_write("", "/a").await);
+    assert!(app.get("/snapshots").await.items().all(|snapshot| snapshot["encrypted"] == true));
 }

@@ -6,6 +6,7 @@ mod budget;
 mod bundle;
 pub(crate) mod calendar;
 mod catalog;
+mod conversion;
 mod fenced;
 mod files;
 mod health;
@@ -63,6 +64,7 @@ pub(crate) struct SnapshotTracker {
     /// When a plan gave up reading the users of a snapshot.
     pub(super) user_read_timeouts: Mutex<BTreeMap<SnapshotId, tokio::time::Instant>>,
     saving_fenced: tokio::sync::Mutex<()>,
+    converting: tokio::sync::Mutex<()>,
     /// Failed snapshots that are being verified again.
     verifying: Mutex<BTreeSet<SnapshotId>>,
     /// Backup storage locations that accept no writes, because their startup cleanup has not finished or their disk

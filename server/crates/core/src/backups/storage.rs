@@ -5,6 +5,7 @@ mod access_key;
 mod defaults;
 mod destination;
 mod identities;
+mod local_encryption;
 mod overlap;
 mod relocate;
 
@@ -76,6 +77,7 @@ impl Backups {
         if let Some(draft) = identities::audit_draft(permit.actor(), &row.vault, None, &secrets, generate) {
             draft.write(&mut tx, now).await?;
         }
+        self.require_default_encryption(&mut tx, &row.vault.id).await?;
         tx.commit().await?;
         self.write_marker_to_new_storage(&row.vault, &storage).await;
         self.start_scan(&row.vault.id);
@@ -139,6 +141,7 @@ impl Backups {
         if let Some(draft) = identities::audit_draft(permit.actor(), &row.vault, Some(&old.vault), &secrets, generate) {
             draft.write(&mut tx, self.clock.now()).await?;
         }
+        self.require_default_encryption(&mut tx, id).await?;
         tx.commit().await?;
         if row.vault.snapshots == 0 {
             self.write_marker_to_new_storage(&row.vault, &storage).await;
@@ -179,6 +182,8 @@ impl Backups {
         Self::delete_marker_setting(&mut tx, id).await?;
         let draft = AuditDraft::by(permit.actor(), "vault.delete", &row.vault.name);
         draft.detail(&describe_location(&row.vault.location)).write(&mut tx, self.clock.now()).await?;
+        self.drop_lost_recipient(&mut tx, &row.vault).await?;
+        self.follow_default_encryption(&mut tx).await?;
         tx.commit().await?;
         Ok(())
     }
@@ -211,7 +216,10 @@ impl Backups {
         if self.store.vaults().await?.is_empty() {
             self.add_data_directory_vault().await?;
         }
-        Ok(())
+        // An earlier release may have set the default, or the data directory may have moved.
+        let mut tx = self.store.begin().await?;
+        self.follow_default_encryption(&mut tx).await?;
+        Ok(tx.commit().await?)
     }
 
     async fn add_data_directory_vault(&self) -> Result<Option<VaultId>, CoreError> {
@@ -240,6 +248,7 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.insert_vault(&row(vault.clone())).await?;
         AuditDraft::by_console("vault.create", DEFAULT_VAULT_NAME).write(&mut tx, self.clock.now()).await?;
+        self.follow_default_encryption(&mut tx).await?;
         tx.commit().await?;
         if let Ok(storage) = storage {
             self.write_marker_to_new_storage(&vault, &storage).await;

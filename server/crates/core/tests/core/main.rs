@@ -21,6 +21,7 @@ mod keys_operations;
 mod keys_recent;
 mod keys_undo;
 mod live;
+mod local_encryption;
 mod losses;
 mod opened_snapshots;
 mod point_in_time;

@@ -14,7 +14,7 @@ mod survivors;
 mod vault;
 
 pub use cursor::SnapshotCursor;
-pub use destination::{StoragePurpose, rank_destinations};
+pub use destination::{StoragePurpose, encrypted_default, rank_destinations};
 pub use health::{BackupFacts, BackupHealth};
 pub use opened::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase};
 pub use restore::{

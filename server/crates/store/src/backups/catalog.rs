@@ -67,6 +67,12 @@ impl Store {
 
 #[quorate_macros::boxed_futures]
 impl Tx {
+    /// The storage that any cluster has as its own default.
+    pub async fn cluster_default_vaults(&mut self) -> Result<Vec<VaultId>> {
+        let query = sqlx::query("SELECT DISTINCT default_vault FROM clusters WHERE default_vault IS NOT NULL");
+        self.all(query, READ_ACTION).await?.iter().map(|row| row.parsed("default_vault")).collect()
+    }
+
     pub async fn set_default_vault(&mut self, cluster: &ClusterId, vault: Option<&VaultId>) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET default_vault = ? WHERE id = ?");
         self.execute(query.bind(vault.map(VaultId::as_str)).bind(cluster.as_str()), "changing a cluster")

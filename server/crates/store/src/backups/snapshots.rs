@@ -164,6 +164,12 @@ impl Store {
         fetch_optional(&mut self.reader(), query).await
     }
 
+    /// The unencrypted snapshots in backup storage, in any state and without discovered ones, newest first.
+    pub async fn own_plain_snapshots(&self, vault: &VaultId) -> Result<Vec<Snapshot>> {
+        let query = select!("WHERE vault = ? AND NOT encrypted AND NOT discovered ORDER BY at DESC");
+        fetch_all(&mut self.reader(), query.bind(vault.as_str())).await
+    }
+
     /// The snapshots in progress. At startup, these are the snapshots that the last shutdown interrupted.
     pub async fn snapshots_in_progress(&self) -> Result<Vec<Snapshot>> {
         fetch_all(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
@@ -446,6 +452,12 @@ impl Tx {
             .bind(cluster.as_str())
             .bind(id.as_str());
         self.execute_on_snapshot(query, id).await
+    }
+
+    /// Points a snapshot's record to an encrypted copy of its file.
+    pub async fn set_encrypted_snapshot_file(&mut self, id: &SnapshotId, name: &str) -> Result<()> {
+        let query = sqlx::query("UPDATE snapshots SET name = ?, encrypted = 1 WHERE id = ?");
+        self.execute_on_snapshot(query.bind(name.to_owned()).bind(id.as_str()), id).await
     }
 
     /// Sets whether a snapshot is exempt from retention.

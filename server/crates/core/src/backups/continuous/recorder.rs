@@ -294,7 +294,7 @@ impl Recorder {
         let is_far_behind = backlog > MAX_WATCH_BACKLOG_REVISIONS;
         if is_far_behind || self.has_oversized_response {
             let vault = self.service.vault_row(&self.vault).await?.vault;
-            if vault.recipient.is_some() && !vault.has_identity {
+            if vault.is_write_only() {
                 return Ok(!is_far_behind);
             }
             self.backfill_log_from_snapshot(&position, client).await?;

@@ -61,6 +61,11 @@ pub(super) async fn delete_snapshot_files_if_owned(
     id: &SnapshotId,
     name: &str,
 ) -> Result<Deletion, VaultError> {
+    // A snapshot has both forms until its conversion has finished.
+    let counterpart = names::counterpart(name);
+    if !storage.is_bucket() && read_manifest_if_owned(storage, id, &counterpart).await?.is_some() {
+        storage.delete_bundle(&counterpart).await?;
+    }
     if read_manifest(storage, name).await?.is_some_and(|manifest| manifest.snapshot.id != *id) {
         return Ok(Deletion::Done);
     }
@@ -128,7 +133,10 @@ impl Backups {
     ) -> Result<String, CoreError> {
         for offset_seconds in 0..MAX_NAME_ATTEMPTS {
             let name = names::snapshot(at.plus_millis(offset_seconds * 1000), cluster, encrypted);
-            if self.store.snapshot_by_name(&vault.id, &name).await?.is_none() {
+            // A conversion needs the other form of the name.
+            if self.store.snapshot_by_name(&vault.id, &name).await?.is_none()
+                && self.store.snapshot_by_name(&vault.id, &names::counterpart(&name)).await?.is_none()
+            {
                 return Ok(name);
             }
         }

@@ -208,6 +208,10 @@ impl Backups {
     async fn record_scan(&self, vault: &Vault, scan: &StorageScan, missing: &[&Snapshot]) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         for row in missing {
+            // A conversion has replaced the file during the scan.
+            if tx.snapshot(&row.id).await?.is_some_and(|current| current.name != row.name) {
+                continue;
+            }
             // Retention is up to the snapshot's own console, or to the bucket.
             let is_expected = row.discovered || (scan.deletion_denied && scan.at.since(row.at) >= MIN_LIFECYCLE_MILLIS);
             tx.record_missing_file(&row.id, is_expected, &missing_file_problem(row)).await?;
@@ -236,7 +240,7 @@ impl Backups {
     }
 }
 
-fn missing_file_problem(row: &Snapshot) -> String {
+pub(super) fn missing_file_problem(row: &Snapshot) -> String {
     VaultError::NotFound { name: row.name.clone() }.to_string()
 }
 

@@ -79,6 +79,10 @@ impl Drop for SnapshotDeleteGuard {
 }
 
 impl Backups {
+    pub(super) fn is_being_read(&self, id: &SnapshotId) -> bool {
+        locked(&self.snapshots.readers.0).reading.contains_key(id)
+    }
+
     /// Marks a snapshot as being read until the guard is dropped. Returns `Conflict` if it is being deleted.
     pub(crate) fn lock_for_reading(&self, id: &SnapshotId) -> Result<Arc<SnapshotReadGuard>, CoreError> {
         if !self.snapshots.readers.start_read(id) {

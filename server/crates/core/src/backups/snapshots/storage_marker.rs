@@ -177,7 +177,10 @@ impl Backups {
                 let vault = self.vault_row(&snapshot.vault).await?.vault;
                 self.require_snapshot_storage(snapshot, &vault, storage).await?;
                 let mut tx = self.store.begin().await?;
-                tx.mark_snapshot_failed(&snapshot.id, &error.to_string()).await?;
+                // A conversion may have replaced the file.
+                if tx.snapshot(&snapshot.id).await?.is_some_and(|current| current.name == snapshot.name) {
+                    tx.mark_snapshot_failed(&snapshot.id, &error.to_string()).await?;
+                }
                 tx.commit().await?;
                 self.publish_snapshot(&snapshot.id).await
             };

@@ -29,6 +29,7 @@ impl Backups {
         tx.set_console_default_vault(choice.vault.as_ref()).await?;
         let draft = AuditDraft::by(permit.actor(), "console.default_vault", "console");
         draft.detail(vault.as_ref().map_or("none", |vault| vault.name.as_str())).write(&mut tx, self.now()).await?;
+        self.follow_default_encryption(&mut tx).await?;
         tx.commit().await?;
 
         match vault {
@@ -81,6 +82,7 @@ impl Backups {
         tx.set_default_vault(&record.id, settings.default_vault.as_ref()).await?;
         let draft = AuditDraft::by(permit.actor(), "cluster.default_vault", &record.name);
         draft.detail(&name).write(&mut tx, self.now()).await?;
+        self.follow_default_encryption(&mut tx).await?;
         Ok(tx.commit().await?)
     }
 }

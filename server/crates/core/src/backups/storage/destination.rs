@@ -1,7 +1,7 @@
 //! Chooses the storage for every file that the console writes. [`rank_destinations`] has the rule.
 
 use crate::backups::Backups;
-use crate::error::CoreError;
+use crate::error::{CoreError, chain};
 use quorate_domain::backups::snapshots::{StoragePurpose, Vault, rank_destinations};
 use quorate_domain::{ClusterId, Problem, ProblemKind, VaultId};
 use quorate_store::VaultRow;
@@ -71,11 +71,22 @@ impl Backups {
             return Ok(Destinations { backups, remaining: [id.clone()].into(), may_add_local: false, failures });
         }
 
-        let vaults: Vec<Vault> = self.store.vaults().await?.into_iter().map(|row| row.vault).collect();
+        let mut vaults: Vec<Vault> = self.store.vaults().await?.into_iter().map(|row| row.vault).collect();
         let cluster_default = match cluster {
             Some(cluster) => self.store.default_vault_of(cluster).await?,
             None => None,
         };
+        // A restore reads its safety snapshot, so it needs storage that the console can decrypt.
+        if purpose == StoragePurpose::SafetySnapshot
+            && self.data_directory_vaults(&vaults).is_empty()
+            && rank_destinations(&vaults, cluster_default.as_ref(), &purpose).first().is_some_and(|v| v.is_write_only())
+        {
+            match self.add_data_directory_vault().await {
+                Ok(_) => vaults = self.store.vaults().await?.into_iter().map(|row| row.vault).collect(),
+                Err(error) => tracing::warn!(error = chain(&error), "cannot add storage in the data directory"),
+            }
+        }
+
         let ranked = rank_destinations(&vaults, cluster_default.as_ref(), &purpose);
         let remaining = ranked.iter().map(|vault| vault.id.clone()).collect();
         let may_add_local = purpose.allows_fallback()
@@ -106,5 +117,37 @@ impl Backups {
             let title = format!("Backup storage {name} did not respond within {seconds} s");
             Err(Problem::new(ProblemKind::Unavailable, title).into())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Actor;
+    use crate::testing::test_console;
+    use quorate_domain::Scope;
+    use quorate_domain::backups::snapshots::{DefaultVault, NewVault, VaultLocation};
+
+    #[tokio::test]
+    async fn safety_snapshot_goes_to_encrypted_local_storage_if_the_console_cannot_decrypt_the_default() {
+        let ((_dir, console), outside) = (test_console().await, tempfile::tempdir().expect("directory"));
+        let (backups, recipient) = (&console.backups, Some(quorate_backup_storage::generate_identity().1));
+        let permit = console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+        backups.ensure_default_vault().await.expect("local storage");
+        let location = VaultLocation::Local { directory: outside.path().join("offsite").display().to_string() };
+        let new = NewVault { name: "offsite".into(), location, budget: None, recipient, encryption: None };
+        let offsite = backups.create_vault(&permit, new, Default::default()).await.expect("created");
+        let choice = DefaultVault { vault: Some(offsite.id), move_schedules: false };
+        backups.set_default_vault(&permit, &choice).await.expect("chosen");
+
+        // The second round has to add the storage again.
+        for _ in 0..2 {
+            let vault = backups.destination(None, None, StoragePurpose::SafetySnapshot).await.expect("storage").vault;
+            assert_eq!(
+                (vault.name.as_str(), &vault.recipient, vault.has_identity),
+                ("local", &offsite.recipient, true)
+            );
+            backups.delete_vault(&permit, &vault.id).await.expect("deleted");
+        }
     }
 }

@@ -43,17 +43,36 @@ pub fn rank_destinations<'a>(
 
     let mut ranked: Vec<&Vault> = vaults.iter().collect();
     if source.is_some() {
-        ranked.retain(|vault| vault.recipient.is_none() || vault.has_identity);
+        ranked.retain(|vault| !vault.is_write_only());
     }
     // A default stays first despite a problem, which may be out of date.
     ranked.sort_by_key(|vault| {
         let id = Some(&vault.id);
         (id != cluster_default, id != default, !vault.problem.is_empty(), vault.recipient.is_none())
     });
+    // A restore reads the current users from its safety snapshot. That is no reason to leave the snapshot unencrypted.
+    if *purpose == StoragePurpose::SafetySnapshot
+        && let Some(first) = ranked.iter().position(|vault| vault.is_write_only())
+        && let Some(offset) = ranked[first..].iter().position(|vault| vault.recipient.is_some() && vault.has_identity)
+    {
+        ranked[first..=first + offset].rotate_right(1);
+    }
     if !purpose.allows_fallback() {
         ranked.truncate(1);
     }
     ranked
+}
+
+/// The storage whose recipient also applies to the `local` storage in the data directory, which is its fallback: the
+/// console's default if that is encrypted, or else the oldest encrypted default of a cluster.
+pub fn encrypted_default<'a>(
+    vaults: &'a [Vault],
+    cluster_defaults: &[VaultId],
+    local: &[VaultId],
+) -> Option<&'a Vault> {
+    let of_clusters = vaults.iter().filter(|vault| cluster_defaults.contains(&vault.id));
+    let mut defaults = rank_destinations(vaults, None, &StoragePurpose::ConsoleBackup).into_iter().chain(of_clusters);
+    defaults.find(|vault| vault.recipient.is_some() && !local.contains(&vault.id))
 }
 
 #[cfg(test)]
@@ -111,6 +130,34 @@ mod tests {
         assert_eq!(order(&vaults, None, &P::SafetySnapshot), "210");
         vaults[1].problem = "unreachable".into();
         assert_eq!(order(&vaults, None, &P::SafetySnapshot), "201");
+    }
+
+    #[test]
+    fn safety_snapshot_prefers_storage_that_the_console_can_decrypt_but_stays_encrypted() {
+        let mut vaults = vaults();
+        (vaults[2].is_default, vaults[2].recipient) = (true, Some("age1".into()));
+        assert_eq!(order(&vaults, None, &P::SafetySnapshot), "201");
+        (vaults[0].recipient, vaults[0].has_identity) = (Some("age1".into()), true);
+        assert_eq!(order(&vaults, None, &P::SafetySnapshot), "021");
+        assert_eq!(order(&vaults, Some(1), &P::SafetySnapshot), "102");
+        assert_eq!(order(&vaults, None, &P::Upload), "201");
+        vaults[2].has_identity = true;
+        assert_eq!(order(&vaults, None, &P::SafetySnapshot), "201");
+    }
+
+    #[test]
+    fn local_storage_follows_the_default_of_the_console_before_that_of_a_cluster() {
+        let mut vaults = vaults();
+        vaults.iter_mut().for_each(|vault| vault.recipient = Some("age1".into()));
+        let source = |vaults: &[Vault], of_clusters: &[VaultId]| {
+            encrypted_default(vaults, of_clusters, &[id(0)]).map(|vault| vault.id.clone())
+        };
+        assert_eq!(source(&vaults, &[]), None);
+        assert_eq!(source(&vaults, &[id(2), id(1)]), Some(id(1)));
+        vaults[2].is_default = true;
+        assert_eq!(source(&vaults, &[id(1)]), Some(id(2)));
+        vaults[2].recipient = None;
+        assert_eq!((source(&vaults, &[]), source(&vaults, &[id(1)])), (None, Some(id(1))));
     }
 
     #[test]

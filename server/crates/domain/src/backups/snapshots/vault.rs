@@ -158,6 +158,17 @@ impl Vault {
     pub fn own_snapshots(&self) -> u32 {
         self.snapshots.saturating_sub(self.discovered)
     }
+
+    /// Whether the console cannot decrypt the files that it writes here.
+    pub fn is_write_only(&self) -> bool {
+        self.recipient.is_some() && !self.has_identity
+    }
+
+    /// Whether both the console and the user can decrypt new files. The key may have been generated for another of `all`.
+    pub fn has_saved_key(&self, all: &[Self]) -> bool {
+        let is_unsaved = all.iter().any(|vault| vault.identity_unsaved && vault.recipient == self.recipient);
+        self.recipient.is_some() && self.has_identity && !is_unsaved
+    }
 }
 
 /// The result of comparing the catalog with the manifests in backup storage.
