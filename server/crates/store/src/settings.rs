@@ -4,7 +4,7 @@
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::secrets::encrypted_from_row;
-use crate::secrets::encryption::EncryptionContext;
+use crate::secrets::encryption::{EncryptedValue, EncryptionContext};
 use crate::{Result, Store, Tx};
 use secrecy::SecretString;
 use serde::Serialize;
@@ -14,8 +14,16 @@ const READ_ACTION: &str = "reading a setting";
 
 pub(crate) const PURPOSE: &str = "setting";
 
-fn encryption_context(name: &str) -> EncryptionContext<'_> {
+pub(crate) fn encryption_context(name: &str) -> EncryptionContext<'_> {
     EncryptionContext { table: "sealed_settings", row: name, purpose: PURPOSE }
+}
+
+pub(crate) fn upsert_encrypted(name: &str, encrypted: EncryptedValue) -> Query {
+    let query = sqlx::query(
+        "INSERT INTO sealed_settings (name, key_id, sealed) VALUES (?, ?, ?)
+         ON CONFLICT (name) DO UPDATE SET key_id = excluded.key_id, sealed = excluded.sealed",
+    );
+    query.bind(name).bind(encrypted.key_id).bind(encrypted.bytes)
 }
 
 fn select_encrypted(name: &str) -> Query {
@@ -78,14 +86,7 @@ impl Tx {
 
     pub async fn set_encrypted_setting(&mut self, name: &str, secret: &SecretString) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(name), secret)?;
-        let query = sqlx::query(
-            "INSERT INTO sealed_settings (name, key_id, sealed) VALUES (?, ?, ?)
-             ON CONFLICT (name) DO UPDATE SET key_id = excluded.key_id, sealed = excluded.sealed",
-        )
-        .bind(name)
-        .bind(encrypted.key_id)
-        .bind(encrypted.bytes);
-        self.execute(query, "saving a setting").await?;
+        self.execute(upsert_encrypted(name, encrypted), "saving a setting").await?;
         Ok(())
     }
 }

@@ -142,6 +142,10 @@ impl Store {
         rotate::remove_rotation_files(self.0.cipher.key_path())
     }
 
+    pub(crate) fn encrypt(&self, context: EncryptionContext<'_>, secret: &SecretString) -> Result<EncryptedValue> {
+        self.0.cipher.encrypt(context, secret)
+    }
+
     pub(crate) fn decrypt(&self, context: EncryptionContext<'_>, encrypted: &EncryptedValue) -> Result<SecretString> {
         self.0.cipher.decrypt(context, encrypted)
     }

@@ -76,6 +76,7 @@ impl Console {
             let next_at = console_backups::next_run(&console_schedule.settings, now);
             tx.set_console_schedule(&ConsoleSchedule { next_at, ..console_schedule }).await?;
         }
+        tx.decrypt_expected_states().await?;
         tx.delete_all_sessions().await?;
         tx.delete_all_codes().await?;
         // Some recovery codes may have been used since the backup was taken.

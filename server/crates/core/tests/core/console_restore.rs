@@ -210,3 +210,30 @@ async fn manually_restored_backup_is_detected_at_startup() {
     assert_eq!(overview.restored.map(|restored| restored.backup_of), Some(Timestamp(1000)));
     fixture.console.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_hides_the_sampled_key_names_and_a_restore_brings_them_back() {
+    const PREFIX: &str = "/customers/confidential-";
+    let old = Fixture::with_data(1, 0).await;
+    old.put_many(PREFIX, 200, quorate_etcd::PutLease::None).await;
+    until_some(SETTLE_TIMEOUT, "the keys are sampled", async || {
+        old.losses().await;
+        old.store.expected_states().await.unwrap().pop().filter(|(_, record)| record.witnesses().count() == 32)
+    })
+    .await;
+    old.console.stop().await;
+    let records = old.store.expected_states().await.unwrap();
+    assert!(serde_json::to_string(&records).unwrap().contains(PREFIX));
+
+    let backup = old.console.backups.create_database_backup().await.unwrap();
+    let bytes = std::fs::read(backup.path()).unwrap();
+    assert!(!String::from_utf8_lossy(&bytes).contains(PREFIX));
+
+    let (restore_dir, key) = (data_dir(), MasterKey::read(&old.dir.path().join(KEY_FILE)).unwrap());
+    let staged = StagedBackup::read(restore_dir.path(), bytes.as_slice(), false, false).unwrap();
+    let store = staged.open(key, Timestamp(2000)).await.unwrap();
+    let console = Console::new(store.clone(), Arc::new(old.clock.clone()), Config::new(restore_dir.path().to_owned()));
+    console.prepare_restored_database().await.unwrap().unwrap();
+    assert_eq!(store.expected_states().await.unwrap(), records);
+    store.close().await;
+}

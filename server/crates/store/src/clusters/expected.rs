@@ -3,20 +3,38 @@
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::operations::state_from_row;
-use crate::{Result, Store, Tx};
+use crate::{Result, Store, StoreError, Tx, settings};
 use quorate_domain::clusters::baseline::VolumeChange;
 use quorate_domain::clusters::expected::{Expected, OwnOperation};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
+use secrecy::{ExposeSecret, SecretString};
+use sqlx::SqlitePool;
 
 const READ_ACTION: &str = "reading the expected state of clusters";
 const WRITE_ACTION: &str = "recording the expected state of a cluster";
+/// The encrypted setting that holds all records in a console backup.
+const BACKUP_SETTING: &str = "expected_states";
 
 #[quorate_macros::boxed_futures]
 impl Store {
     pub async fn expected_states(&self) -> Result<Vec<(ClusterId, Expected)>> {
         let rows = self.reader().all(sqlx::query("SELECT cluster, expected FROM expected_states"), READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.json("expected")?))).collect()
+    }
+
+    /// Moves the records in a copy of the database to an encrypted setting, because they contain key names.
+    pub(crate) async fn encrypt_expected_states(&self, backup: &SqlitePool) -> Result<()> {
+        let to_error = |error| StoreError::driver(WRITE_ACTION, error);
+        let query = sqlx::query("SELECT json_group_object(cluster, expected) AS records FROM expected_states");
+        let records: String = query.fetch_one(backup).await.map_err(to_error)?.cell("records")?;
+        if records == "{}" {
+            return Ok(());
+        }
+
+        let encrypted = self.encrypt(settings::encryption_context(BACKUP_SETTING), &SecretString::from(records))?;
+        settings::upsert_encrypted(BACKUP_SETTING, encrypted).execute(backup).await.map_err(to_error)?;
+        sqlx::query("DELETE FROM expected_states").execute(backup).await.map(drop).map_err(to_error)
     }
 
     /// A cluster's operations after the sequence number `after`, oldest first.
@@ -58,6 +76,17 @@ impl Tx {
         let query = sqlx::query("INSERT OR REPLACE INTO expected_states SELECT id, ? FROM clusters WHERE id = ?");
         let query = query.bind(cells::json("expected", expected)?).bind(cluster.as_str());
         self.execute(query, WRITE_ACTION).await.map(drop)
+    }
+
+    /// Puts back the records that a console backup holds in encrypted form.
+    pub async fn decrypt_expected_states(&mut self) -> Result<()> {
+        let Some(records) = self.encrypted_setting(BACKUP_SETTING).await? else { return Ok(()) };
+        let query = sqlx::query(
+            "INSERT OR REPLACE INTO expected_states
+             SELECT clusters.id, record.value FROM json_each(?) AS record JOIN clusters ON clusters.id = record.key",
+        );
+        self.execute(query.bind(records.expose_secret().to_owned()), WRITE_ACTION).await?;
+        self.delete_setting(BACKUP_SETTING).await.map(drop)
     }
 
     pub async fn accept_lost_volume(&mut self, cluster: &ClusterId, member: &str) -> Result<()> {

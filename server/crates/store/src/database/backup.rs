@@ -20,6 +20,7 @@ use tokio::task::spawn_blocking;
 
 const TEMP_FILE_PREFIX: &str = "console-copy-";
 const FIRST_SCHEMA_WITH_BACKUPS_TABLE: i64 = 7;
+const FIRST_SCHEMA_WITH_EXPECTED_STATES: i64 = 55;
 /// The name of the setting that identifies a database file as a backup. A live database never has this setting.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
 
@@ -105,7 +106,7 @@ impl Store {
         let copied = sqlx::query("VACUUM INTO ?").bind(name.to_owned()).execute(&pool).await;
         pool.close().await;
         copied.map_err(|error| StoreError::driver("backing up the database", error))?;
-        let schema = sanitize_and_verify(&path, stamp).await?;
+        let schema = sanitize_and_verify(self, &path, stamp).await?;
         run_blocking(move || append_checksum(partial, schema)).await
     }
 }
@@ -141,9 +142,9 @@ fn create_partial_backup(database: &Path) -> Result<PartialBackup> {
     Ok(PartialBackup { path, lock: Some(file) })
 }
 
-/// Deletes sessions and one-time codes from the backup, adds the stamp, and checks its integrity. Returns the schema
-/// version.
-async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
+/// Deletes sessions and one-time codes from the backup, encrypts the sampled key names, adds the stamp, and checks its
+/// integrity. Returns the schema version.
+async fn sanitize_and_verify(store: &Store, path: &Path, stamp: &BackupStamp) -> Result<i64> {
     const ACTION: &str = "verifying the backup";
     let to_error = |error| StoreError::driver(ACTION, error);
     let backup = single_connection_pool(standalone_options(path));
@@ -158,6 +159,9 @@ async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
             // known yet.
             let sql = "DELETE FROM console_backups WHERE state = 'taking'";
             sqlx::query(sql).execute(&backup).await.map_err(to_error)?;
+        }
+        if schema >= FIRST_SCHEMA_WITH_EXPECTED_STATES {
+            store.encrypt_expected_states(&backup).await?;
         }
         let insert = "INSERT INTO settings (name, value) VALUES (?, ?)
              ON CONFLICT (name) DO UPDATE SET value = excluded.value";
