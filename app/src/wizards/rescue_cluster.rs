@@ -253,6 +253,7 @@ impl RecoveryWizard {
                 bump,
                 snapshot_users: is_snapshot && self.users.snapshot_users.get_untracked(),
                 disable_authentication: is_snapshot && self.users.disable_authentication.get_untracked(),
+                discard_v2_keys: false,
                 token,
             },
         )

@@ -92,6 +92,7 @@ impl RestoreForm {
                 bump,
                 snapshot_users: self.users.snapshot_users.get_untracked(),
                 disable_authentication: self.users.disable_authentication.get_untracked(),
+                discard_v2_keys: false,
                 token,
             },
         )

@@ -93,6 +93,7 @@ fn restore_request(
                     new_ca,
                     snapshot_users: users.snapshot_users.get_untracked(),
                     disable_authentication: users.disable_authentication.get_untracked(),
+                    discard_v2_keys: false,
                     install,
                 },
             )

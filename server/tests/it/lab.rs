@@ -67,6 +67,7 @@ mod restore_new_without_etcdutl;
 mod restore_without_etcdutl;
 mod restored_data;
 mod restored_users;
+mod restored_v2;
 mod rotate_ssh_key;
 mod secrets;
 mod secured;

@@ -53,6 +53,7 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         Effect::PutFile { path, .. }
         | Effect::PushArchive { path, .. }
         | Effect::Snapshot(SnapshotWork::Upload { path, .. } | SnapshotWork::CopyFromHost { path, .. })
+        | Effect::Snapshot(SnapshotWork::AddV2Store { directory: path, .. })
         | Effect::Pki(PkiWork::WriteTrust { path, .. }) => Some(vec![path]),
         Effect::Pki(PkiWork::WriteCertificate { certificate, key, .. }) => Some(vec![certificate, key]),
         // `SshKey` runs as the login user, and syncs `authorized_keys` itself.

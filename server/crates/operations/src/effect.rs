@@ -24,7 +24,7 @@ pub use keys::{KeyFileRef, KeysCall};
 pub(crate) use member::LEARNER_PROMOTION_BUG;
 pub use member::{MemberCall, MemberRef};
 pub use pki::{Issuer, PkiWork};
-pub use snapshot::{AuthChange, FencedData, SnapshotRef, SnapshotWork, UserSource};
+pub use snapshot::{AuthChange, FencedData, SnapshotRef, SnapshotWork, UserSource, V2Copy};
 pub use space::SpaceCall;
 pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;

@@ -1,6 +1,6 @@
 //! Renders a plan for review, from the same data that the executor runs. Files appear in their visible form.
 
-use crate::effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_etcdctl_args};
+use crate::effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, V2Copy, downgrade_etcdctl_args};
 use crate::plan::{Lane, Plan, Step};
 use crate::{runbook, shell};
 use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView};
@@ -165,6 +165,11 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
         SnapshotWork::CopyFromHost { from_name, source, path, .. } => EffectView::Run {
             host,
             command: format!("# the console copies {source} from {from_name} to {path}"),
+            unless: String::new(),
+        },
+        SnapshotWork::AddV2Store { copies, directory, .. } => EffectView::Run {
+            host,
+            command: format!("# the console adds the newest v2 store of {} to {directory}", V2Copy::list(copies)),
             unless: String::new(),
         },
         SnapshotWork::Release(snapshot) => {

@@ -8,11 +8,13 @@ pub(crate) mod inspect;
 mod member_checks;
 pub(crate) mod settings;
 mod steps;
+mod v2;
 
 pub(crate) use alarms::{InheritedAlarms, smallest_quota};
 pub(crate) use auth::RestoredAuth;
 pub(crate) use member_checks::{member_list_check, unregistered_host_check, unusable_config_check};
 pub(crate) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
+pub(crate) use v2::{V2Carry, v2_loss_check};
 
 use crate::context::Planner;
 use crate::effect::{AuthChange, SnapshotRef};
@@ -101,7 +103,6 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
              snapshot first to have every key compared",
         ),
     };
-    let v2 = snapshot.omits_v2_data.then(|| v2_check(name, "the snapshot does not contain the cluster's v2 keys"));
     let advice = "Restart the clients that own leased keys after the restore, so that they write the keys again";
     let leases = snapshot.guessed_ttl_warning().map(|text| Check::new("lease_ttls", name, Verdict::Warn, text, advice));
     let advice = "Make sure that the control plane has the key that it used when the snapshot was taken";
@@ -111,7 +112,7 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
         let advice = "Continue only if you want that data back";
         Check::new("discarded", name, Verdict::Warn, "an earlier restore discarded this snapshot's data", advice)
     });
-    [usable, checksum, content].into_iter().chain(discarded).chain(v2).chain(leases).chain(keys).collect()
+    [usable, checksum, content].into_iter().chain(discarded).chain(leases).chain(keys).collect()
 }
 
 pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {

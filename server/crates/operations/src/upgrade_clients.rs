@@ -1,7 +1,7 @@
 //! Checks for clients that an upgrade would break while etcd itself stays healthy.
 
 mod v2;
-mod v2_files;
+pub(crate) mod v2_files;
 
 pub(crate) use v2::{V2CleanupPlan, plan_v2_cleanup};
 

@@ -1,4 +1,4 @@
-//! Restore and recovery of unusual data: empty, full, very large, or with v2 keys.
+//! Restore and recovery of unusual data: empty, full or very large.
 
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
@@ -96,24 +96,6 @@ async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back
     let paused = app.wait_until_paused_or_ended(&operation, TIMEOUT).await;
     assert!(text(&paused["summary"]["reason"]).contains("raise quota-backend-bytes"), "{}", paused["summary"]);
     app.roll_back(&operation).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn soak_v2_store_keys_are_flagged_on_snapshots_and_in_plans() {
-    let cluster = LabCluster::with_hosts(1, 1).await;
-    let (app, host) = (&cluster.env.app, cluster.host(0));
-    let enable = "echo 'enable-v2: true' >>/etc/etcd/etcd.conf && systemctl restart etcd \
-                  && ETCDCTL_API=2 etcdctl set /service/pg/leader db1";
-    cluster.exec(0, enable).await;
-    cluster.wait_healthy(1).await;
-    let snapshot = cluster.take_verified_snapshot_id().await;
-    assert_eq!(app.get(&format!("/snapshots/{snapshot}")).await["omits_v2_data"], true);
-    let restore = cluster.plan("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
-    assert!(warning_text(&restore, "v2_data").contains("v2 keys"));
-    assert!(warning_text(&cluster.plan("rescue_cluster", cluster.params()).await, "v2_data").contains("lost"));
-    assert!(app.try_delete(&format!("/clusters/{}", cluster.id)).await.0.is_success());
-    let adopt = json!({"name": "old", "endpoint": format!("http://{}:2379", host.address)});
-    assert_eq!(warning_text(&cluster.plan("adopt_cluster", adopt).await, "v2_data"), "the v2 store has keys");
 }
 
 #[tokio::test(flavor = "multi_thread")]

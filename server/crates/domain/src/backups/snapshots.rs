@@ -38,7 +38,7 @@ use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The warning for a cluster that has keys in the v2 store.
-pub const V2_DATA_WARNING: &str = "The cluster has etcd v2 data, which snapshots, restores and quorum recovery do not preserve. \
+pub const V2_DATA_WARNING: &str = "The cluster has etcd v2 data, which snapshots omit. \
     Move its clients to the v3 API (Patroni: the etcd3 section).";
 
 /// Why a file that a bucket has archived cannot be read.

@@ -64,6 +64,14 @@ pub const PERMANENT_KEYS: Acceptance = Acceptance {
     label: "Create these keys without a lease",
 };
 
+pub const V2_KEYS: Acceptance = Acceptance {
+    kinds: &[Kind::RestoreInPlace, Kind::RescueCluster, Kind::RestoreNew],
+    check: "v2_data",
+    verdict: Verdict::Fail,
+    parameter: "discard_v2_keys",
+    label: "Continue without the v2 keys",
+};
+
 impl Acceptance {
     /// The acceptances that would change a plan of `kind` with these checks.
     pub fn offered(kind: Kind, checks: &[Check]) -> Vec<Self> {
@@ -71,7 +79,7 @@ impl Acceptance {
             acceptance.kinds.contains(&kind)
                 && checks.iter().any(|check| check.name == acceptance.check && check.verdict == acceptance.verdict)
         };
-        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS, MISSING_DISK, UNSAFE_DISK]
+        [BROKEN_CLIENTS, LOW_QUOTA, OPEN_ACCESS, PERMANENT_KEYS, MISSING_DISK, UNSAFE_DISK, V2_KEYS]
             .into_iter()
             .filter(applies)
             .collect()

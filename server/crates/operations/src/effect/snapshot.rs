@@ -104,8 +104,25 @@ pub enum SnapshotWork {
         path: String,
         deadline_seconds: u32,
     },
+    /// Adds the newest of `copies` to the Raft snapshot in `directory` on the lane's host. Copies are missing if the user
+    /// has skipped their step.
+    AddV2Store { copies: Vec<V2Copy>, directory: String, owner: String, bump: Option<JsonU64> },
     /// Deletes the local file that `Fetch` created, after use or on rollback.
     Release(SnapshotRef),
+}
+
+/// A Raft snapshot file with a member's complete v2 store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct V2Copy {
+    pub host: HostId,
+    pub host_name: String,
+    pub path: String,
+}
+
+impl V2Copy {
+    pub fn list(copies: &[Self]) -> String {
+        Vec::from_iter(copies.iter().map(|copy| format!("{}:{}", copy.host_name, copy.path))).join(", ")
+    }
 }
 
 /// The data of a member that a quorum recovery excluded.

@@ -96,8 +96,16 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
 
     // A database that never had a key stores no revision.
     let recovered_revision = source_revision.or(Some(JsonU64(1)));
-    Ok(auth
-        .add_to(Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? }))
+    let plan = Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? };
+    let v2 = restoring::V2Carry {
+        member_hosts: &report.member_hosts,
+        snapshot: inputs.snapshot.as_ref().or(report.snapshots.first()),
+        token: &params.token,
+        bump: params.bump,
+        discard: params.discard_v2_keys,
+    };
+    let plan = v2.add_to_recovery(planner, (&report.survivors, &report.standalone), source_host(&source), plan);
+    Ok(auth.add_to(Box::pin(plan).await))
 }
 
 struct SourceInputs {

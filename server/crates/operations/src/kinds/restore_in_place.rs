@@ -46,7 +46,14 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     let auth = auth.await?.with_login(&mut record, &params.token);
     let plan =
         build_plan(&record, &params, (&snapshot, auth.change.as_ref()), &live, &history, &member_hosts, &unregistered)?;
-    Ok(auth.add_to(plan))
+    let v2 = restoring::V2Carry {
+        member_hosts: &member_hosts,
+        snapshot: Some(&snapshot),
+        token: &params.token,
+        bump: params.bump,
+        discard: params.discard_v2_keys,
+    };
+    Ok(auth.add_to(Box::pin(v2.add_to_restore(planner, &live, plan)).await))
 }
 
 /// `unregistered` names the members whose hosts are not registered.
@@ -163,7 +170,6 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
     }
     checks.push(restoring::disk_check(name, snapshot, inspection.data_free_bytes));
     checks.push(restoring::staging_space_check(name, snapshot.bytes.0, inspection.staging_free_bytes));
-    checks.extend(inspection.v2_check(name));
     if inspection.owner.is_empty() {
         let message = format!("{} not found", member_host.member.data_dir);
         checks.push(check(

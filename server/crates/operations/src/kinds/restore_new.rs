@@ -114,6 +114,10 @@ fn build_plan(
     let mut target = install_cluster::target(install);
     target.access = auth.access.clone().or(target.access);
     let mut checks = restoring::snapshot_checks(snapshot);
+    checks.extend(snapshot.omits_v2_data.then(|| {
+        let advice = "Only a restore in place or a quorum recovery keeps v2 keys";
+        restoring::v2_loss_check("the snapshot omits the v2 keys of its cluster", advice, params.discard_v2_keys)
+    }));
     checks.push(restoring::version_check("", snapshot, install.version(), params.bump()));
     checks.extend(InheritedAlarms::for_snapshot(snapshot, install.quota.0).checks());
     checks.extend(survey.checks(install, hosts));
@@ -338,6 +342,7 @@ pub(crate) mod tests {
             new_ca: false,
             snapshot_users: false,
             disable_authentication: false,
+            discard_v2_keys: false,
             install,
         };
         build_plan(

@@ -8,7 +8,6 @@ use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::membership::is_loopback_url;
 use crate::observe::Observation;
-use crate::restoring;
 use crate::service::{self, PriorState};
 use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
@@ -19,7 +18,6 @@ use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::names::check_name;
-use quorate_domain::operations::plan::Check;
 use quorate_etcd::StatusReply;
 use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;
@@ -90,11 +88,6 @@ impl HostInspection {
     /// its review and its start.
     pub fn prior_state(&self) -> PriorState {
         PriorState::new(self.held, self.running || self.crash_looped)
-    }
-
-    pub fn v2_check(&self, host: &str) -> Option<Check> {
-        let enabled = self.config.get("enable-v2") == Some("true");
-        enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
     }
 
     /// The configuration with which the member serves clients.

@@ -3,7 +3,7 @@
 
 use super::etcdctl::etcdctl_command;
 use super::remote_command_from_args;
-use crate::effect::{Effect, SnapshotWork};
+use crate::effect::{Effect, SnapshotWork, V2Copy};
 use crate::plan::{Login, Step};
 use crate::shell::quote;
 use quorate_domain::HostId;
@@ -47,6 +47,14 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
                     format!("echo {} >&2; exit 1", quote(&format!("copy {source} from {from_name} to {path} first")))
                 }
             }
+        }
+        SnapshotWork::AddV2Store { copies, .. } => {
+            let note = format!(
+                "Unlike Quorate, this script does not add the v2 keys. Write them with the v2 API before you open the \
+                 cluster to clients. They are saved as JSON, below /1, in {}",
+                V2Copy::list(copies)
+            );
+            format!("echo {} >&2", quote(&note))
         }
         SnapshotWork::Release(_) => ":".to_owned(),
     }

@@ -127,7 +127,8 @@ impl RecoveryEtcd<'_> {
             ("listen-peer-urls", text(peer)),
             ("initial-advertise-peer-urls", text(peer)),
             ("initial-cluster", text(&format!("{}={peer}", self.spec.name))),
-            ("log-level", text("warn")),
+            // The warning about a slow v2 request contains its value.
+            ("log-level", text("error")),
         ];
         let conf =
             MemberConfig::from_yaml("# Temporary etcd that opens a copy of this member's data.\n").with(&settings)?;
@@ -155,13 +156,31 @@ impl RecoveryEtcd<'_> {
 
     /// Starts the temporary etcd on a duplicate of the cold copy and saves a snapshot.
     pub fn save_snapshot(&self) -> Result<ReversibleActions, String> {
-        let (scratch_dir, conf, (user, group)) = (self.scratch_dir(), self.conf()?, self.user_and_group());
-        let mut actions = vec![self.create_scratch_dir()];
+        let replay = self.replay(&cold_copy_path(self.spec.data_dir, self.spec.token), self.conf()?);
+        Ok(ReversibleActions { actions: [vec![self.create_scratch_dir()], replay].concat(), undo: self.clean_up() })
+    }
+
+    /// Starts the temporary etcd on a duplicate of `data_dir/member`, and saves a Raft snapshot of its whole WAL as `to`.
+    pub fn save_v2_store(&self, data_dir: &str, wal_dir: Option<&str>, to: &str) -> Result<ReversibleActions, String> {
+        let scratch_dir = self.scratch_dir();
+        let link = |target: &str, name: &str| Run::new(["ln", "-sfT", "--", target, &format!("{scratch_dir}/{name}")]);
+        let mut actions = vec![self.create_scratch_dir(), link(&format!("{data_dir}/member"), "member").into()];
+        actions.extend(wal_dir.map(|wal_dir| Action::from(link(wal_dir, "wal"))));
+
+        actions.extend(self.replay(&scratch_dir, format!("{}snapshot-count: 1\n", self.conf()?)));
+        let keep = Run::new(["mv", "-T", "--", &format!("{scratch_dir}/saved.snap"), to]);
+        actions.push(Action::from(keep).unless(Condition::exists(to)));
+        actions.extend(self.clean_up());
+
+        let undo = [self.clean_up(), vec![Run::new(["rm", "-f", to]).into()]].concat();
+        Ok(ReversibleActions { actions, undo })
+    }
+
+    fn replay(&self, from: &str, conf: String) -> Vec<Action> {
+        let (scratch_dir, (user, group)) = (self.scratch_dir(), self.user_and_group());
         let (owner, file_group) = (user.to_owned(), group.to_owned());
         let path = format!("{scratch_dir}/etcd.conf");
-        actions
-            .push(Effect::PutFile { path, owner, group: file_group, mode: 0o600, content: conf, before: None }.into());
-        let copy = cold_copy_path(self.spec.data_dir, self.spec.token);
+        let put_conf = Effect::PutFile { path, owner, group: file_group, mode: 0o600, content: conf, before: None };
         let limit = self.timeout_seconds.to_string();
         let run = [
             "/bin/sh",
@@ -170,7 +189,7 @@ impl RecoveryEtcd<'_> {
             "sh",
             &self.unit(),
             &scratch_dir,
-            &copy,
+            from,
             user,
             group,
             &limit,
@@ -179,8 +198,7 @@ impl RecoveryEtcd<'_> {
         let run = run.map(String::from).into_iter().chain(self.wal_commit.iter().flat_map(commit_wal_arguments));
         // The script can start etcd twice.
         let seconds = self.timeout_seconds.saturating_mul(2).saturating_add(60);
-        actions.push(Run::new(run).with_timeout(seconds).as_job().into());
-        Ok(ReversibleActions { actions, undo: self.clean_up() })
+        vec![put_conf.into(), Run::new(run).with_timeout(seconds).as_job().into()]
     }
 
     /// Warns before the cluster opens if the snapshot lacks the end of the WAL.

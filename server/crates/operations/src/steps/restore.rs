@@ -61,8 +61,12 @@ impl RestoreSpec<'_> {
         Some(format!("{}/.restore-{}", self.wal_dir?, self.token))
     }
 
-    fn old_data_dir(&self) -> String {
+    pub fn old_data_dir(&self) -> String {
         format!("{}/aside-{}", self.data_dir, self.token)
+    }
+
+    pub fn old_wal_dir(&self) -> Option<String> {
+        Some(format!("{}/aside-{}", self.wal_dir?, self.token))
     }
 
     /// The condition that the restored data is ready next to the old data.
@@ -147,8 +151,8 @@ impl RestoreSpec<'_> {
     pub fn set_aside(&self) -> ReversibleActions {
         let (member, aside) = (format!("{}/member", self.data_dir), self.old_data_dir());
         let mut work = move_into(&member, &aside, "member");
-        if let Some(wal) = self.wal_dir {
-            work = work.then(move_wal(wal, &format!("{wal}/aside-{}", self.token)));
+        if let Some((wal, aside)) = self.wal_dir.zip(self.old_wal_dir()) {
+            work = work.then(move_wal(wal, &aside));
         }
         work
     }

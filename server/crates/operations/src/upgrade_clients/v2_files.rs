@@ -10,12 +10,12 @@ use std::time::Duration;
 
 const SCAN_SCRIPT: &str = include_str!("v2_scan.sh");
 
-pub(super) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] {
+pub(crate) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] {
     let wal = config.path("wal-dir").unwrap_or_else(|| format!("{data_dir}/member/wal"));
     [data_dir.to_owned(), wal]
 }
 
-pub(super) async fn read(host: &Host, [data, wal]: &[String; 2]) -> Result<V2Store, String> {
+pub(crate) async fn read(host: &Host, [data, wal]: &[String; 2]) -> Result<V2Store, String> {
     let command = Command::script(SCAN_SCRIPT, &[data, wal]).root().deadline(Duration::from_secs(30));
     let output = host.run_ok(command).await.map_err(|error| error.to_string())?;
     Ok(replay_requests(&output.text()))

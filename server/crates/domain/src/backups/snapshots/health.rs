@@ -34,6 +34,9 @@ pub struct BackupHealth {
     /// Why the content of the latest restorable snapshot could not be verified; empty unless the attempt failed.
     #[serde(default)]
     pub verification_problem: String,
+    /// The cluster had v2 keys when the latest restorable snapshot was taken. Snapshots omit them.
+    #[serde(default)]
+    pub omits_v2_data: bool,
 }
 
 /// The records of one cluster from which its backup status follows.
@@ -119,6 +122,7 @@ impl BackupHealth {
             drill_overdue_since: late.filter(|due| now.since(*due) > DRILL_GRACE_MILLIS).min(),
             scheduled: enabled().next().is_some(),
             drills_disabled: drills_off,
+            omits_v2_data: facts.good.as_ref().is_some_and(|good| good.omits_v2_data),
             only_on_console_disk: last_good.is_some() && !facts.has_external_backup,
             verification_problem: unverified.map(|snapshot| snapshot.problem.clone()).unwrap_or_default(),
         }

@@ -68,6 +68,9 @@ pub struct RestoreInPlaceParams {
     /// Turn etcd authentication off. By default, it is on if it is on in the cluster or in the snapshot.
     #[serde(default)]
     pub disable_authentication: bool,
+    /// Discard the keys of the v2 store. By default, the cluster keeps its current ones, or else a check fails.
+    #[serde(default)]
+    pub discard_v2_keys: bool,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,
@@ -115,6 +118,9 @@ pub struct RestoreNewParams {
     /// Turn etcd authentication off. By default, it is on if it is on in the snapshot or in its cluster.
     #[serde(default)]
     pub disable_authentication: bool,
+    /// Accept that the new cluster lacks the v2 keys of the snapshot's cluster.
+    #[serde(default)]
+    pub discard_v2_keys: bool,
     /// The cluster to install.
     pub install: InstallParams,
 }
@@ -179,6 +185,9 @@ pub struct RescueParams {
     /// Turn etcd authentication off. By default, it is on if it is on in the cluster or in the snapshot.
     #[serde(default)]
     pub disable_authentication: bool,
+    /// Discard the keys of the v2 store. By default, the cluster keeps its current ones, or else a check fails.
+    #[serde(default)]
+    pub discard_v2_keys: bool,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,

@@ -71,6 +71,7 @@ pub(super) fn recover(view: &ClusterView) -> Params {
         bump: RevisionBump::Calculated,
         snapshot_users: false,
         disable_authentication: false,
+        discard_v2_keys: false,
         token: String::new(),
     })
 }
@@ -83,6 +84,7 @@ pub(super) fn restore(view: &ClusterView, snapshot: SnapshotId) -> Params {
         bump,
         snapshot_users: false,
         disable_authentication: false,
+        discard_v2_keys: false,
         token: String::new(),
     })
 }

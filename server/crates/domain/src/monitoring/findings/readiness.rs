@@ -202,6 +202,11 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
         let evidence = format!("No snapshots are scheduled. {}", describe_last_good_snapshot());
         findings.push(Finding::new(Code::NoBackup, Severity::Advice, evidence));
     }
+    if health.omits_v2_data {
+        let problem = "The cluster has v2 keys, which snapshots omit. They are lost if all members lose their data.";
+        let advice = "Move their clients to the v3 API (Patroni: the etcd3 section), then delete the keys.";
+        findings.push(Finding::new(Code::SnapshotOmitsV2, Severity::Warning, problem).with_advice(advice));
+    }
     if health.only_on_console_disk {
         let problem =
             "All restorable snapshots are in the console's data directory, and would be lost with its machine.";

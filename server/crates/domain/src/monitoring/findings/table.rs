@@ -254,6 +254,9 @@ findings! {
         from(Backups).dismissible().delays(900, 600),
         ["The content of the newest snapshot could not be verified, for example without disk space or an etcd release",
          "Warning", ""];
+    SnapshotOmitsV2 = "snapshot_omits_v2", "Snapshots omit v2 keys", "disaster-recovery#v2-keys",
+        from(Backups).dismissible().delays(600, 10),
+        ["The cluster had [v2 keys](disaster-recovery.md#v2-keys) when its newest snapshot was taken", "Warning", ""];
     NoBackup = "no_backup", "No snapshot schedule", "backups#schedules-and-retention",
         from(Backups).dismissible().delays(600, 10),
         ["No snapshot schedule is active", "Advice", "**Schedule daily snapshots**"];

@@ -342,6 +342,7 @@ fn finding_rules_report_the_expected_code_and_severity() {
     check(Code::DrillFailed, Warning, |c| c.backups.drill_problem = "keys are missing".into());
     check(Code::DrillOverdue, Warning, |c| c.backups.drill_overdue_since = Some(Timestamp(0)));
     check(Code::BackupsOnConsoleDisk, Advice, |c| c.backups.only_on_console_disk = true);
+    check(Code::SnapshotOmitsV2, Warning, |c| c.backups.omits_v2_data = true);
     check(Code::NoBackup, Advice, |c| c.backups.scheduled = false);
     check(Code::OperationPaused, Advice, |c| c.set_operation("rotate_ca", OperationState::Waiting));
     check(Code::OperationPaused, Warning, |c| c.set_operation("restore_in_place", OperationState::Waiting));

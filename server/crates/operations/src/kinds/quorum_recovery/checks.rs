@@ -143,7 +143,6 @@ pub(super) fn host_checks(
     let restore_bytes = source_bytes.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
     let needed = member_data_bytes + temp_etcd_bytes + restore_bytes + restoring::WAL_BYTES;
     checks.push(restoring::data_dir_space_check(name, needed, inspection.data_free_bytes));
-    checks.extend(inspection.v2_check(name));
     // Every host except the source receives the data through the console.
     if source_host(source) != Some(&member_host.host.id) {
         checks.push(restoring::staging_space_check(

@@ -97,6 +97,7 @@ fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: RecoveryRe
         bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
         snapshot_users: false,
         disable_authentication: false,
+        discard_v2_keys: false,
         token: "20261125-ab12cd34".into(),
     };
     build_plan(

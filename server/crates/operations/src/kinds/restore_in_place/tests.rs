@@ -12,7 +12,7 @@ use quorate_domain::json_u64::JsonU64;
 pub(crate) const CONF: &str = "name: 'lab1'\ndata-dir: '/var/lib/etcd'\ninitial-cluster-token: 'demo-1'\n\
                     listen-client-urls: 'http://10.77.0.11:2379,http://localhost:2379'\nlog-level: info\n";
 
-pub(in crate::kinds) fn inspection(n: u8) -> HostInspection {
+pub(crate) fn inspection(n: u8) -> HostInspection {
     HostInspection {
         running: true,
         crash_looped: false,
@@ -52,6 +52,7 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
         bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
         snapshot_users: false,
         disable_authentication: false,
+        discard_v2_keys: false,
         token: "20261125-ab12cd34".into(),
     };
     build_plan(&record, &params, (&snapshot, None), &live, &RestoreHistory::default(), &member_hosts, &[])

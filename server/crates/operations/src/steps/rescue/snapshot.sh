@@ -3,7 +3,8 @@
 # commits the result. Its database file is then equivalent to a snapshot, and needs neither a copy nor a login.
 # Data disks are often mounted noexec. If the uploaded etcd cannot run, the installed etcd is used.
 # The duplicate's whole WAL is committed first. If that fails, the file `tail-dropped` records it.
-# Needs: systemd-run systemctl
+# With `snapshot-count` in etcd.conf, the last Raft snapshot is saved too, because only that has the v2 store.
+# Needs: systemd-run systemctl grep
 set -eu
 unit=$1 scratch=$2 from=$3 user=$4 group=$5 limit=$6 etcd=$7
 shift 7
@@ -17,11 +18,11 @@ cd "$scratch"
 if command -v setpriv >/dev/null && [ "$(id -u)" = 0 ]; then
   id "$user" >/dev/null 2>&1 && setpriv --reuid="$user" --regid="$group" --init-groups test -w "$scratch" || user=0 group=0
 fi
-rm -rf -- bin saved.db tail-dropped
+rm -rf -- bin saved.db saved.snap tail-dropped
 duplicate() {
   rm -rf -- data
   mkdir -- data
-  cp --reflink=auto --archive -- "$from/member" data/member
+  cp --reflink=auto --archive --dereference -- "$from/member" data/member
   if [ -d "$from/wal" ]; then mkdir -p data/member/wal; cp --reflink=auto --archive -- "$from/wal/." data/member/wal/; fi
   chown -R -- "$user:$group" data
 }
@@ -60,6 +61,13 @@ elif ! { commit_wal "data/member/wal/$1" "$2" "$3" "$4" && apply_wal; }; then
   : >tail-dropped
   sync .
   apply_wal
+fi
+# etcd publishes its client URL after the old entries, so a Raft snapshot with that URL has them all. If etcd stopped
+# before it took one, the entries of a second start force it.
+has_whole_wal() { for snap in data/member/snap/*.snap; do :; done; grep -qsF unix://throwaway:1 "$snap"; }
+if grep -qs '^snapshot-count:' etcd.conf; then
+  has_whole_wal || { apply_wal && has_whole_wal; } || { echo 'etcd saved no Raft snapshot of its whole WAL'; exit 1; }
+  mv -T -- "$snap" saved.snap
 fi
 db=data/member/snap/db
 # bbolt preallocates 16 MiB, which would be sent to every other member. Its two meta pages have the page size and count.
