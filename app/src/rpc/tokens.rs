@@ -31,5 +31,7 @@ calls! {
 
     viewer fn create_token(wanted: quorate_domain::auth::tokens::CreateToken) -> NewToken;
 
+    admin fn confirm_token(token: TokenId) -> ();
+
     viewer fn revoke_token(token: TokenId) -> ();
 }

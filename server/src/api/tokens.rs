@@ -59,3 +59,18 @@ pub async fn revoke_token(
     state.console.auth.revoke_token(&permit, &id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
+
+/// Confirm a suspended API token
+///
+/// A restore from a console backup suspends all tokens, because the backup lacks later revocations.
+#[utoipa::path(post, path = "/api/v1/tokens/{id}/confirm", tag = "tokens", params(("id" = TokenId, Path)),
+    responses((status = 204)))]
+pub async fn confirm_token(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<TokenId>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = caller.permit::<act::ManageUsers>(&state.console).await?;
+    state.console.auth.confirm_token(&permit, &id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

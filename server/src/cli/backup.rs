@@ -289,9 +289,8 @@ fn print_next_steps(outcome: &RestoreReport, data_dir: &Path) {
     if outcome.host_tasks > 0 {
         print_line!("- Run or discard {} pending on hosts.", pluralize(outcome.host_tasks as u64, "task"));
     }
-    print_line!(
-        "- Passwords, roles and API tokens are as of the backup. Revoke again any access that you revoked after it."
-    );
+    print_line!("- Passwords and roles are as of the backup. Revoke again any access that you revoked after it.");
+    print_line!("- All API tokens are suspended. Review `quorate token list`, then run `quorate token confirm ID...`.");
     print_line!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
     print_line!(
         "- The findings list each cluster that has changed since. Snapshots are found again in backup storage."

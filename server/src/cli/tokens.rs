@@ -44,6 +44,12 @@ pub(super) enum TokenCommand {
     },
     /// List API tokens: ID, name, owner, role, clusters, expiry, last use, source address, creator
     List,
+    /// Confirm API tokens that a restore of the console has suspended
+    Confirm {
+        /// Token IDs, as shown by `quorate token list`
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<TokenId>,
+    },
     /// Revoke an API token immediately
     Revoke {
         /// Token ID, as shown by `quorate token list`
@@ -68,6 +74,12 @@ pub(super) async fn run(command: TokenCommand, settings: &Settings) -> Result<()
             print_line!("{}", token.expose_secret());
         }
         TokenCommand::List => list_tokens(&console).await?,
+        TokenCommand::Confirm { ids } => {
+            let permit = console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
+            for id in &ids {
+                console.auth.confirm_token(&permit, id).await?;
+            }
+        }
         TokenCommand::Revoke { id } => {
             let permit = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await?;
             console.auth.revoke_token(&permit, &id).await?;
@@ -84,6 +96,7 @@ async fn list_tokens(console: &Console) -> Result<(), StartError> {
         let clusters = if clusters.is_empty() { "all".to_owned() } else { clusters.join(",") };
         let expiry = match (token.expires_at, token.status(now)) {
             (Some(expiry), TokenStatus::Expired) => format!("expired {}", expiry.to_utc_text()),
+            _ if token.suspended => "suspended".to_owned(),
             (Some(expiry), _) => expiry.to_utc_text(),
             (None, _) => "never".to_owned(),
         };

@@ -24,6 +24,11 @@ impl Calls for RequestContext {
         Ok(NewToken { summary, token: token.expose_secret().to_owned() })
     }
 
+    async fn confirm_token(&self, token: TokenId) -> Result<(), Problem> {
+        let permit = self.authorize::<act::ManageUsers>().await?;
+        Ok(self.console.auth.confirm_token(&permit, &token).await?)
+    }
+
     async fn revoke_token(&self, token: TokenId) -> Result<(), Problem> {
         let permit = self.authorize::<act::ManageOwnTokens>().await?;
         self.console.auth.revoke_token(&permit, &token).await?;

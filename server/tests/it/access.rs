@@ -299,6 +299,7 @@ fn access_table() -> Vec<AccessRule> {
         row("end_session", "DELETE /users/u-none/sessions/se-none", Admin),
         row("list_tokens", "GET /tokens", Viewer),
         row("create_token", "POST /tokens", Viewer).with_body(json!({"name": "-", "role": "viewer"})),
+        row("confirm_token", "POST /tokens/t-none/confirm", Admin),
         row("revoke_token", "DELETE /tokens/t-none", Viewer),
         row("list_audit_events", "GET /audit", Operator),
         row("export_audit_events", "GET /audit/export", Operator),

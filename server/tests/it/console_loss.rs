@@ -52,6 +52,7 @@ pub(crate) async fn lose_and_restore(app: &mut App, offsite: &Path) -> String {
     assert!(matches!(restore(&[]), (false, error) if error.contains("--identity FILE")));
     let (success, warnings) = restore(&["--identity", "identity.txt"]);
     assert!(success, "{warnings}");
+    app.confirm_tokens().await;
     app.launch().await;
     warnings
 }
@@ -259,4 +260,39 @@ async fn restored_console_locks_no_host_until_an_admin_confirms() {
     assert_eq!(ctl.json(0, "confirm-restore --yes").await["awaits_confirmation"], false);
     ctl.run(0, &begin).await;
     assert_contains_all(&app.get("/audit").await.to_string(), &["console.confirm_restore"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_console_rejects_each_token_until_an_admin_confirms_it() {
+    let (offsite, (_dir, mut app)) = (tempfile::tempdir().unwrap(), start_process(&[]).await);
+    let create =
+        async |name: &str| app.post("/tokens", json!({"name": name, "role": "viewer", "expires": {"days": 1}})).await;
+    let (kept, leaked) = (create("kept").await, create("leaked").await);
+    let path = |token: &Value| format!("/tokens/{}", text(&token["summary"]["id"]));
+    let backup = offsite.path().join("backup.db").display().to_string();
+    app.cli(&["backup", "--to", &backup]).await;
+    app.try_delete(&path(&leaked)).await.assert_success();
+    app.kill().await;
+    assert_contains_all(&app.cli(&["restore", "--replace", "--from", &backup]).await, &["quorate token confirm"]);
+    app.launch().await;
+
+    let client = |token: &str| Api::new(app.url("").trim_start_matches("http://"), token);
+    let status =
+        async |token: &Value| client(&text(&token["token"])).call(Method::GET, "/clusters", Value::Null).await.0;
+    let (refused, problem) = app.try_post(&format!("{}/confirm", path(&kept)), json!({})).await;
+    assert_eq!([refused, status(&kept).await, status(&leaked).await], [401; 3]);
+    assert_contains_all(&problem.to_string(), &["is suspended", "quorate token confirm t-"]);
+
+    let admin = client(app.cli(&["token", "create", "--name", "new", "--role", "admin"]).await.trim());
+    admin.try_post(&format!("{}/confirm", path(&kept)), json!({})).await.assert_success();
+    assert_eq!([status(&kept).await, status(&leaked).await], [200, 401]);
+    let tokens = admin.get("/tokens").await;
+    assert_eq!(
+        ["kept", "leaked", "new"].map(|name| tokens.find_by("name", name)["suspended"] == true),
+        [false, true, false]
+    );
+    assert_contains_all(&admin.get("/audit").await.to_string(), &["token.confirm"]);
+
+    admin.call(Method::DELETE, &path(&leaked), Value::Null).await.assert_success();
+    assert_eq!(admin.try_post(&format!("{}/confirm", path(&leaked)), json!({})).await.0, 404);
 }

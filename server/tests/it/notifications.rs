@@ -88,6 +88,7 @@ async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
     fs::copy(data.join("master.key"), &key).unwrap();
     fs::remove_dir_all(&data).unwrap();
     quorate(&data, &["restore", "--from", &backup, "--key", &key]).await;
+    app.confirm_tokens().await;
     receiver.respond_with(StatusCode::OK);
     app.launch().await;
     until(SETTLE_TIMEOUT, "the queue is empty", async || app.get(CHANNELS_PATH).await[0]["pending"] == 0).await;

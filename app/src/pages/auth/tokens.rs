@@ -47,7 +47,14 @@ fn cluster_names(ids: &[ClusterId], clusters: &[(ClusterId, String)]) -> String 
     ids.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
+fn awaits_confirmation(token: &TokenSummary, now: Timestamp) -> bool {
+    token.suspended && token.status(now) != TokenStatus::Expired
+}
+
 fn expiry_cell(token: &TokenSummary, now: Timestamp) -> Cell {
+    if awaits_confirmation(token, now) {
+        return Cell::badge(Tone::Risk, "suspended");
+    }
     let Some(expires_at) = token.expires_at else { return Cell::Muted("never".into()) };
     match token.status(now) {
         TokenStatus::Expired => Cell::badge(Tone::Bad, format!("expired {}", format::ago(now.since(expires_at)))),
@@ -56,7 +63,7 @@ fn expiry_cell(token: &TokenSummary, now: Timestamp) -> Cell {
     }
 }
 
-fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)], now: Timestamp) -> Row {
+fn row(token: &TokenSummary, is_admin: bool, clusters: &[(ClusterId, String)], now: Timestamp) -> Row {
     let role = if token.destructive {
         Cell::badge(Tone::Risk, format!("{}, destructive", token.role))
     } else if token.locks_only {
@@ -75,14 +82,16 @@ fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)],
         Some(at) => Cell::AgoNote { at, note: format!("from {}", token.last_source) },
     };
     let mut cells = vec![Cell::Text(token.name.clone())];
-    cells.extend(show_owner.then(|| Cell::Text(token.owner.clone())));
+    let confirm =
+        (is_admin && awaits_confirmation(token, now)).then_some(RowAction { id: "confirm", label: "Confirm…" });
+    cells.extend(is_admin.then(|| Cell::Text(token.owner.clone())));
     cells.extend([
         role,
         clusters,
         expiry_cell(token, now),
         last_used,
         Cell::AgoNote { at: token.created_at, note: format!("by {}", token.created_by) },
-        Cell::Actions(vec![RowAction { id: "revoke", label: "Revoke…" }]),
+        Cell::Actions(confirm.into_iter().chain([RowAction { id: "revoke", label: "Revoke…" }]).collect()),
     ]);
     Row { key: token.id.to_string(), cells }
 }
@@ -117,18 +126,31 @@ fn token_list(page: TokensPage, reload: Callback<()>) -> AnyView {
     let rows: Vec<Row> = tokens.iter().map(|token| row(token, shows_all_users, &clusters, now)).collect();
     let columns: &'static [Column] = if shows_all_users { &ALL_USERS_COLUMNS } else { &OWN_TOKEN_COLUMNS };
     let (selected, open) = (RwSignal::new(None::<TokenSummary>), RwSignal::new(false));
-    let confirm_revoke = Callback::new(move |(key, _): (String, &'static str)| {
+    let is_confirming = RwSignal::new(false);
+    let on_action = Callback::new(move |(key, action): (String, &'static str)| {
         selected.set(tokens.iter().find(|token| token.id.as_str() == key).cloned());
-        open.set(true);
+        let dialog = if action == "confirm" { is_confirming } else { open };
+        dialog.set(true);
     });
-    let title = Signal::derive(move || {
-        selected.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
-    });
+    let title = move |verb: &'static str| {
+        Signal::derive(move || {
+            selected
+                .with(|token| token.as_ref().map_or(String::new(), |token| format!("{verb} the token {}?", token.name)))
+        })
+    };
+    let (revoke_title, confirm_title) = (title("Revoke"), title("Confirm"));
     let (task, toasts) = (RequestTask::new(), Toasts::get());
     let revoke = task.callback_for_selected(selected, move |token| async move {
         rpc::tokens::revoke_token(token.id).await?;
         toasts.show("Token revoked");
         let _ = open.try_set(false);
+        reload.try_run(());
+        Ok(())
+    });
+    let confirm = task.callback_for_selected(selected, move |token| async move {
+        rpc::tokens::confirm_token(token.id).await?;
+        toasts.show("Token confirmed");
+        let _ = is_confirming.try_set(false);
         reload.try_run(());
         Ok(())
     });
@@ -139,8 +161,11 @@ fn token_list(page: TokensPage, reload: Callback<()>) -> AnyView {
         })
     };
     view! {
-        <DataTable caption="API tokens" columns=columns rows=rows filter=true on_action=confirm_revoke/>
-        <ConfirmDialog open=open title=title confirm_label="Revoke" variant=ButtonVariant::Danger task=task on_confirm=revoke>
+        <DataTable caption="API tokens" columns=columns rows=rows filter=true on_action=on_action/>
+        <ConfirmDialog open=is_confirming title=confirm_title confirm_label="Confirm" variant=ButtonVariant::Primary task=task on_confirm=confirm>
+            <p>"The console was restored from a backup, which lacks later revocations. Confirm this token only if it was not revoked after that backup."</p>
+        </ConfirmDialog>
+        <ConfirmDialog open=open title=revoke_title confirm_label="Revoke" variant=ButtonVariant::Danger task=task on_confirm=revoke>
             <p>"Requests with this token will be rejected and its open streams closed. This cannot be undone."</p>
             <p class="muted">{move || last_used_text()}</p>
         </ConfirmDialog>
@@ -169,6 +194,7 @@ mod tests {
             expires_at: None,
             last_used: None,
             last_source: String::new(),
+            suspended: false,
         }
     }
 

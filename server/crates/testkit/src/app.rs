@@ -135,6 +135,13 @@ impl App {
         run_cli(&self.binary, &self.data_dir, args, "").await
     }
 
+    /// Confirms all API tokens, which a restore of the console has suspended.
+    pub async fn confirm_tokens(&self) {
+        for line in self.cli(&["token", "list"]).await.lines() {
+            self.cli(&["token", "confirm", line.split('\t').next().expect("an ID")]).await;
+        }
+    }
+
     pub fn url(&self, path: &str) -> String {
         format!("http://127.0.0.1:{}{path}", self.port)
     }

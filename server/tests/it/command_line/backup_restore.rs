@@ -134,6 +134,9 @@ async fn console_is_restored_on_a_new_machine_with_one_command() {
 
     let serve = ServeProcess::start(&data_dir);
     let api = Api::new(&serve.address, &token);
+    let listed = stdout_text(&run(&data_dir, &["token", "list"]));
+    assert!(listed.contains("\tsuspended\t"), "{listed}");
+    assert_ok(&run(&data_dir, &["token", "confirm", listed.split('\t').next().expect("an ID")]));
     assert_eq!(api.get("/ssh-key").await, original_ssh_key, "secrets still decrypt");
     let row = &api.get("/operations").await[0];
     assert_eq!((row["id"].as_str(), row["state"].as_str()), (Some(operation.as_str()), Some("stuck")));
@@ -248,7 +251,6 @@ async fn backup_of_a_running_console_to_backup_storage_can_be_restored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_into_another_data_directory_updates_the_backup_storage_path() {
     let ((old_dir, offsite), new_dir) = (console_with_backup(), temp_dir());
-    let token = create_token(old_dir.path());
     drop(ServeProcess::start(old_dir.path()));
     let backup = run(old_dir.path(), &["backup", "--to", "-"]).stdout;
     fs::write(&offsite.backup_file, backup).expect("write");
@@ -257,6 +259,7 @@ async fn restore_into_another_data_directory_updates_the_backup_storage_path() {
     fs::rename(old_dir.path().join("vault"), &storage).expect("moved");
 
     assert_ok(&run(new_dir.path(), &["backup", "--vault", "local"]));
+    let token = create_token(new_dir.path());
     let serve = ServeProcess::start(new_dir.path());
     let api = Api::new(&serve.address, &token);
     assert_eq!(api.get("/vaults").await[0]["place"]["directory"], json!(storage));

@@ -1,5 +1,6 @@
 //! API tokens. A token is shown once and stored as a hash. A token never exceeds its owner's current role, and becomes
-//! inactive when it expires, is revoked or its owner is disabled. The first use of an inactive token is audited.
+//! inactive when it expires, is revoked or suspended, or its owner is disabled. The first use of an inactive token is
+//! audited.
 
 use crate::actor::{Actor, AuthMethod, token_label};
 use crate::audit::AuditDraft;
@@ -36,6 +37,7 @@ pub(crate) enum InactiveReason {
     Expired(Timestamp),
     Revoked,
     OwnerDisabled,
+    Suspended,
 }
 
 impl InactiveReason {
@@ -44,6 +46,7 @@ impl InactiveReason {
             _ if token.revoked_at.is_some() => Some(Self::Revoked),
             Some(end) if end <= now => Some(Self::Expired(end)),
             _ if owner.state != UserState::Active => Some(Self::OwnerDisabled),
+            _ if token.suspended => Some(Self::Suspended),
             _ => None,
         }
     }
@@ -53,6 +56,7 @@ impl InactiveReason {
             Self::Expired(_) => "expired",
             Self::Revoked => "revoked",
             Self::OwnerDisabled => "owner",
+            Self::Suspended => "suspended",
         }
     }
 
@@ -63,6 +67,11 @@ impl InactiveReason {
             }
             Self::Revoked => format!("The token {} was revoked; create a new token", token.name),
             Self::OwnerDisabled => format!("The owner of the token {} is disabled", token.name),
+            Self::Suspended => format!(
+                "The token {} is suspended, because the console was restored from a backup. An admin can confirm it \
+                 under Settings → API tokens, or with `quorate token confirm {}`",
+                token.name, token.id
+            ),
         };
         Problem::new(ProblemKind::Unauthenticated, title)
     }
@@ -172,6 +181,20 @@ impl Auth {
         AuditDraft::by(permit.actor(), "token.revoke", &name).write(&mut tx, now).await?;
         tx.commit().await?;
         Ok(())
+    }
+
+    /// Ends the suspension of a token after a console restore. Confirming an active token changes nothing.
+    pub async fn confirm_token(&self, permit: &Permit<act::ManageUsers>, token: &TokenId) -> Result<(), CoreError> {
+        let row = self.store.token(token).await?.filter(|row| row.revoked_at.is_none());
+        let name = row.ok_or_else(|| CoreError::not_found("token", token))?.name;
+        self.require_reauthentication(permit.actor())?;
+
+        let mut tx = self.store.begin().await?;
+        if tx.end_token_suspension(token).await? {
+            let draft = AuditDraft::by(permit.actor(), "token.confirm", &name).detail(token.as_str());
+            draft.write(&mut tx, self.clock.now()).await?;
+        }
+        Ok(tx.commit().await?)
     }
 
     /// The tokens whose expiry can stop a client.
@@ -326,6 +349,7 @@ impl Auth {
             last_used: None,
             last_source: String::new(),
             revoked_at: None,
+            suspended: false,
             last_rejection: String::new(),
         };
         let mut tx = self.store.begin().await?;
@@ -429,5 +453,6 @@ fn summary(row: TokenRow, users: &[UserRow]) -> Option<TokenSummary> {
         expires_at: row.expires_at,
         last_used: row.last_used,
         last_source: row.last_source,
+        suspended: row.suspended,
     })
 }

@@ -38,7 +38,7 @@ pub struct RestoreReport {
 #[quorate_macros::boxed_futures]
 impl Console {
     /// Makes a restored database safe to run: pauses unfinished operations, holds host tasks for review, recalculates
-    /// schedules and ends all sessions. Returns `None` if the database was not restored from a backup.
+    /// schedules, ends all sessions and suspends all tokens. Returns `None` if the database was not restored from a backup.
     pub async fn prepare_restored_database(&self) -> Result<Option<RestoreReport>, CoreError> {
         let store = &self.store;
         let Some(stamp) = store.backup_stamp().await? else { return Ok(None) };
@@ -79,6 +79,8 @@ impl Console {
         tx.decrypt_expected_states().await?;
         tx.delete_all_sessions().await?;
         tx.delete_all_codes().await?;
+        // The backup lacks later revocations.
+        tx.suspend_all_tokens().await?;
         // Some recovery codes may have been used since the backup was taken.
         tx.delete_all_recovery_codes().await?;
         let report =

@@ -143,6 +143,9 @@ pub struct TokenSummary {
     pub last_used: Option<Timestamp>,
     /// Client address of the last use; empty if the token is unused or the address is unknown.
     pub last_source: String,
+    /// Whether the token is rejected until an admin confirms it, because the console was restored from a backup.
+    #[serde(default)]
+    pub suspended: bool,
 }
 
 /// The expiry status of a token.
@@ -218,6 +221,7 @@ mod tests {
             expires_at,
             last_used: None,
             last_source: String::new(),
+            suspended: false,
         };
         let in_one_week = NOW.plus_millis(7 * 86_400_000);
         for (end, status) in [

@@ -32,6 +32,8 @@ pub struct TokenRow {
     /// The client address of the last use. Empty before the first use.
     pub last_source: String,
     pub revoked_at: Option<Timestamp>,
+    /// The token comes from a console backup, and no admin has confirmed it since the restore.
+    pub suspended: bool,
     /// The reason for the last recorded rejection of this token, such as expiry. Empty if there was none.
     pub last_rejection: String,
 }
@@ -46,7 +48,9 @@ macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
             "SELECT id, name, owner, role, clusters, destructive, cli, hash, created_at, made_by, person, expires_at,
-                 last_used, last_source, revoked_at, refused, locks_only FROM tokens ",
+                 last_used, last_source, revoked_at, refused, locks_only,
+                 EXISTS (SELECT 1 FROM settings WHERE settings.name = 'token_suspended:' || tokens.id) AS suspended
+             FROM tokens ",
             $tail
         ))
     };
@@ -70,6 +74,7 @@ fn token_from_row(row: &SqliteRow) -> Result<TokenRow> {
         last_used: row.timestamp_opt("last_used")?,
         last_source: row.cell("last_source")?,
         revoked_at: row.timestamp_opt("revoked_at")?,
+        suspended: row.cell("suspended")?,
         last_rejection: row.cell("refused")?,
     })
 }
@@ -138,6 +143,20 @@ impl Tx {
         let query = sqlx::query("UPDATE tokens SET revoked_at = coalesce(revoked_at, ?) WHERE id = ?");
         let query = query.bind(now.0).bind(id.as_str());
         self.execute_expecting_change(query, "revoking a token", || StoreError::not_found("token", id)).await
+    }
+
+    /// Suspends every token that is not revoked.
+    pub async fn suspend_all_tokens(&mut self) -> Result<()> {
+        let query = sqlx::query(
+            "INSERT OR IGNORE INTO settings (name, value)
+             SELECT 'token_suspended:' || id, 'true' FROM tokens WHERE revoked_at IS NULL",
+        );
+        self.execute(query, "suspending tokens").await.map(drop)
+    }
+
+    /// Returns whether the token was suspended.
+    pub async fn end_token_suspension(&mut self, id: &TokenId) -> Result<bool> {
+        self.delete_setting(&format!("token_suspended:{id}")).await
     }
 
     /// Records a successful use and its source, and clears the last rejection.

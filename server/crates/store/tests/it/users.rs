@@ -131,6 +131,7 @@ async fn token_is_found_by_hash_and_deleted_with_its_owner() {
         last_used: None,
         last_source: String::new(),
         revoked_at: None,
+        suspended: false,
         last_rejection: String::new(),
     };
     let mut tx = f.store.begin().await.unwrap();
