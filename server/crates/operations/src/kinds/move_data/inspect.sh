@@ -23,7 +23,7 @@ count_others() {
   find -H "$root" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name 'aside-*' ! -name '.quorate-*' "$@" 2>/dev/null | wc -l
 }
 if [ "$3" = "$5" ]; then
-  # etcd empties its WAL directory when it starts as a new member, whoever owns the files.
+  # etcd empties its WAL directory when it starts as a new member, regardless of who owns the files.
   foreign=$(count_others)
 elif [ "$(stat -Lc %U:%a -- "$3" 2>/dev/null)" = "$4:700" ] && [ "$(stat -Lc %u -- "$3")" != 0 ]; then
   # The private directory of a service account is etcd's own. That of root can be anybody's.
