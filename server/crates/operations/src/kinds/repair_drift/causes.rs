@@ -17,6 +17,11 @@ use quorate_domain::operations::plan::Verdict;
 const COPY_RUNNING_BINARY_SCRIPT: &str = r#"set -eu; install -m 0755 "/proc/$2/exe" "$1.quorate-new"
 "$1.quorate-new" --version | grep -qxF "etcd Version: $3"; sync "$1.quorate-new"; mv -T "$1.quorate-new" "$1""#;
 
+/// A separate WAL directory can also have the files of other programs.
+const OWN_WAL_SCRIPT: &str = r#"for path in "$2/" "$2"/*.wal "$2"/[01].tmp; do
+    [ ! -e "$path" ] || { chown -- "$1" "$path" && chmod u+rwX -- "$path"; } || exit
+done"#;
+
 /// The actions that remove a member's repairable causes. The error says why that is not possible.
 pub(super) async fn actions(
     member: &InspectedMember,
@@ -67,11 +72,11 @@ fn remove_start_timeout(unit: &str, token: &str) -> ReversibleActions {
 fn fix_data_ownership(config: &MemberConfig) -> ReversibleActions {
     let (owner, data_dir) = (format!("{}:{}", config.user, config.group), settings::data_dir(config));
     let data_dir_actions = run(&["chown", &owner, &data_dir]).then(run(&["chmod", "u+rwx", &data_dir]));
-    let recursive_paths = [Some(format!("{data_dir}/member")), settings::wal_dir(config).map(|dir| format!("{dir}/"))];
-    recursive_paths.iter().flatten().fold(data_dir_actions, |work, path| {
-        let script = r#"[ ! -e "$2" ] || { chown -R -- "$1" "$2" && chmod -R u+rwX -- "$2"; }"#;
-        work.then(run(&["/bin/sh", "-c", script, "sh", &owner, path]))
-    })
+    let script = r#"[ ! -e "$2" ] || { chown -R -- "$1" "$2" && chmod -R u+rwX -- "$2"; }"#;
+    let work = data_dir_actions.then(run(&["/bin/sh", "-c", script, "sh", &owner, &format!("{data_dir}/member")]));
+    settings::wal_dir(config)
+        .iter()
+        .fold(work, |work, wal| work.then(run(&["/bin/sh", "-c", OWN_WAL_SCRIPT, "sh", &owner, wal])))
 }
 
 /// Installs the release, so that the tools match too. Without a release archive, copies the running binary.
@@ -108,4 +113,26 @@ async fn reinstall_binaries(
         }
     }
     Err(format!("etcd {version} is not available at {download_url}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::OWN_WAL_SCRIPT;
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn ownership_repair_leaves_the_files_of_others_in_a_wal_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = ["0000000000000000-0000000000000000.wal", "notes"].map(|name| directory.path().join(name));
+        for path in &paths {
+            fs::write(path, "").unwrap();
+            fs::set_permissions(path, Permissions::from_mode(0o400)).unwrap();
+        }
+
+        let mut command = std::process::Command::new("sh");
+        command.args(["-c", OWN_WAL_SCRIPT, "sh", &nix::unistd::getuid().to_string()]).arg(directory.path());
+        assert!(command.status().unwrap().success());
+        assert_eq!(paths.map(|path| fs::metadata(path).unwrap().permissions().mode() & 0o777), [0o600, 0o400]);
+    }
 }
