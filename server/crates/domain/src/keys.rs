@@ -4,6 +4,7 @@
 
 mod bulk;
 mod edit;
+mod folders;
 mod format;
 mod key;
 mod line_ending;
@@ -13,6 +14,7 @@ mod value;
 
 pub use bulk::*;
 pub use edit::*;
+pub use folders::folders_of;
 pub use format::*;
 pub use key::{BadEscape, Key, MAX_KEY_BYTES, is_invisible, show_outer_spaces};
 pub use line_ending::LineEnding;
