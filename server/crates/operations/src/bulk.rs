@@ -6,7 +6,7 @@
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Effect, KeysCall, describe_prefix};
 use crate::error::CallError;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::KeyFileId;
 use quorate_domain::clusters::ClusterRecord;
@@ -359,12 +359,12 @@ pub(crate) fn step(key: &str, title: &str, cluster: &ClusterTarget, call: KeysCa
     Step::new(key, title, vec![Lane::new(cluster.location(), actions)])
 }
 
-pub(crate) fn kubernetes_warning() -> String {
-    format!(
+pub(crate) fn kubernetes_warning() -> Warning {
+    Warning::Risk(format!(
         "This changes Kubernetes objects under {KUBERNETES_PREFIX} directly in etcd, without the validation, admission \
          control and finalizers of kube-apiserver. It can break the Kubernetes cluster. Use kubectl if you can; \
          otherwise take a snapshot first."
-    )
+    ))
 }
 
 pub(crate) fn scan_failed_check(reason: &CallError) -> Check {

@@ -5,7 +5,7 @@ use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberTarget, Spa
 use crate::engine::Engine;
 use crate::error::CallError;
 use crate::open_clients;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use futures::future::join_all;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict, MemberHash};
@@ -79,7 +79,7 @@ impl Planner {
         if check.is_none() {
             let warning = "Comparing the members' data takes too long for a review. The operation compares it before the \
                            membership changes, and pauses if it differs. Clients can stall during the comparison";
-            plan.warnings.push(warning.into());
+            plan.warnings.push(Warning::Cost(warning.into()));
         }
         let accept_incomplete = check.as_ref().is_some_and(|check| check.verdict == Verdict::Warn);
         plan.checks.extend(check);

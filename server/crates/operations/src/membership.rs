@@ -24,7 +24,7 @@ pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, q
 pub(crate) use reconfigure::{guarded_restart, skip_if_member_down, write_and_restart_step};
 
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall};
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::MembershipChange;
@@ -166,9 +166,10 @@ pub(crate) fn is_voter(member: &ClusterMember) -> bool {
 }
 
 /// Warns if this etcd version records promotions in a way that an upgrade to 3.6 would lose.
-pub(crate) fn promotion_warning(context: &PlanningContext) -> Option<String> {
+pub(crate) fn promotion_warning(context: &PlanningContext) -> Option<Warning> {
     let version = context.version();
     version
         .loses_learner_promotions()
         .then(|| format!("etcd {version} saves promotions incompletely. Upgrade to 3.5.32 or later before 3.6."))
+        .map(Warning::Risk)
 }

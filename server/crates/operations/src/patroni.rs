@@ -7,7 +7,7 @@ mod removal;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::{kinds, membership};
 use futures::FutureExt;
 use futures::future::select_ok;
@@ -82,13 +82,15 @@ impl Planner {
         let outage = kinds::max_write_outage(kind, plan);
 
         if kind.takes_hosts_down() {
-            return plan.warnings.extend(patroni::reboot_warnings(scopes, outage, uses_tls));
+            return plan
+                .warnings
+                .extend(patroni::reboot_warnings(scopes, outage, uses_tls).into_iter().map(Warning::Risk));
         }
         let mut warnings = patroni::outage_warnings(scopes, outage);
         if warnings.is_empty() && uses_tls && kinds::restarts_members(kind, plan, &members) {
             warnings.extend(patroni::tls_restart_warning(scopes));
         }
-        plan.warnings.extend(warnings);
+        plan.warnings.extend(warnings.into_iter().map(Warning::Risk));
     }
 }
 

@@ -4,8 +4,10 @@ mod changes;
 mod digest;
 mod impact;
 mod role;
+mod warning;
 
 pub use role::StepRole;
+pub use warning::Warning;
 
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, Run};
 use crate::steps::ReversibleActions;
@@ -117,7 +119,9 @@ pub struct Plan {
     pub hosts: Vec<HostId>,
     pub steps: Vec<Step>,
     pub checks: Vec<Check>,
-    pub warnings: Vec<String>,
+    /// Only the review needs these, and the stored view has their texts.
+    #[serde(skip)]
+    pub warnings: Vec<Warning>,
     /// Informational notes, as opposed to warnings.
     #[serde(default)]
     pub notes: Vec<String>,

@@ -17,7 +17,7 @@ pub fn plan_view(plan: &Plan) -> PlanView {
         params: plan.params.clone(),
         steps: plan.steps.iter().zip(0u32..).map(|(step, index)| step_view(step, index)).collect(),
         checks: plan.checks.clone(),
-        warnings: plan.warnings.iter().chain(&plan.notes).cloned().collect(),
+        warnings: [plan.warning_texts(), plan.notes.clone()].concat(),
         notes: plan.notes.clone(),
         point_of_no_return: plan.point_of_no_return,
         expected_seconds: plan.expected_seconds,

@@ -19,6 +19,7 @@ pub(crate) use v2::{V2Carry, v2_loss_check};
 use crate::context::Planner;
 use crate::effect::{AuthChange, SnapshotRef};
 use crate::error::PlanError;
+use crate::plan::Warning;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, V2_DATA_WARNING, calculate_bump};
 use quorate_domain::clusters::ClusterRecord;
@@ -203,12 +204,12 @@ pub(crate) fn kubernetes_bump_check(record: &ClusterRecord, bump: RevisionBump) 
 }
 
 /// Patroni gets a warning of its own where it is detected.
-pub(crate) fn clients_warning(record: &ClusterRecord) -> String {
+pub(crate) fn clients_warning(record: &ClusterRecord) -> Warning {
     let stop = match record.members.iter().any(|member| member.layout.is_static_pod()) {
         true => "The Kubernetes control plane on these hosts stops too. Stop any other clients",
         false => "Stop the clients",
     };
-    format!("{stop} first and restart them afterwards, because leases and locks go back with the data.")
+    Warning::Cost(format!("{stop} first and restart them afterwards, because leases and locks go back with the data."))
 }
 
 pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
@@ -220,11 +221,13 @@ pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
     })
 }
 
-pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
+pub(crate) fn bump_warning(bump: RevisionBump) -> Option<Warning> {
     bump.number().is_none().then(|| {
-        "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
+        Warning::Risk(
+            "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
          keys, or they will silently miss changes."
-            .to_owned()
+                .to_owned(),
+        )
     })
 }
 

@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::{ClusterTarget, Condition, Effect, MemberCall, MemberRef, MemberTarget};
 use crate::error::CallError;
 use crate::observe::Observation;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use futures::future::{Either, join_all, select};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::quorum::{MembershipChange, Shutdown};
@@ -93,7 +93,7 @@ pub(crate) struct ShutdownChecks {
 
 impl ShutdownChecks {
     pub fn add_to(self, plan: &mut Plan) {
-        plan.warnings.extend(self.warnings);
+        plan.warnings.extend(self.warnings.into_iter().map(Warning::Risk));
         if !self.refusals.is_empty() {
             plan.checks.retain(|check| !check.is(CheckKind::Quorum) || check.verdict == Verdict::Fail);
             plan.checks.extend(self.refusals);

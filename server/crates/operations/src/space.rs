@@ -4,7 +4,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, SpaceCall};
 use crate::error::CallError;
 use crate::membership::{self, ClusterMember, PlanningContext, alarms};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use futures::future::join_all;
 use quorate_domain::MemberId;
@@ -193,8 +193,9 @@ pub(crate) fn defragment(
     }
     plan.notes.push("A member serves no requests while it is defragmented.".into());
     if outage && !has_nospace_alarm {
-        plan.warnings
-            .push("With fewer than three voting members, client requests can stall until it has finished.".into());
+        plan.warnings.push(Warning::Cost(
+            "With fewer than three voting members, client requests can stall until it has finished.".into(),
+        ));
         plan.confirm = Some(context.record.name.clone());
     }
 }

@@ -3,7 +3,7 @@
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::firewall::final_members;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use quorate_domain::clusters::zones::{critical_among, spread_advice, zone_of};
 
 impl Planner {
@@ -17,7 +17,9 @@ impl Planner {
         let zones = critical_among(placed.clone()).join(" or ");
         if !zones.is_empty() {
             let advice = spread_advice(placed.flatten());
-            plan.warnings.push(format!("With these members as voters, losing the zone {zones} loses quorum. {advice}"));
+            plan.warnings.push(Warning::Risk(format!(
+                "With these members as voters, losing the zone {zones} loses quorum. {advice}"
+            )));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use crate::context::Planner;
 use crate::error::PlanError;
 use crate::membership::join::{self, JoinPlan, JoinRequest};
 use crate::membership::{self, PlanningContext};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::provision::login;
 use quorate_domain::clusters::quorum::{MembershipChange, Tolerance};
 use quorate_domain::operations::OperationKind;
@@ -44,11 +44,11 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
      first";
     plan.checks.push(context.quorum_check("", &MembershipChange::AddLearner, advice));
     plan.checks.extend(joining.checks.iter().cloned());
-    plan.warnings.clone_from(&joining.warnings);
+    joining.add_warnings(&mut plan);
     if params.leave_as_learner {
         plan.notes.push("A learner does not vote or serve clients. You can promote it later.".into());
     } else {
-        plan.warnings.extend(Tolerance::size_advice(context.voter_count() + params.members.len()));
+        plan.warnings.extend(Tolerance::size_advice(context.voter_count() + params.members.len()).map(Warning::Risk));
         plan.warnings.extend(membership::promotion_warning(context));
         let voters = context.voter_count() + params.members.len();
         plan.notes.push(format!("{} will have {voters} voting members.", context.record.name));
@@ -79,11 +79,11 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
             ));
         }
         if causes_outage {
-            plan.warnings.push(
+            plan.warnings.push(Warning::Cost(
                 "Writes are unavailable while each existing member restarts, because quorum requires every voting \
              member."
                     .into(),
-            );
+            ));
             plan.confirm = Some(context.record.name.clone());
         }
     }

@@ -11,7 +11,7 @@ mod seed;
 use crate::context::Planner;
 use crate::effect::{Effect, LaneLocation, NewCluster};
 use crate::error::PlanError;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
 use inspect::{ClusterInspection, InspectedMember};
@@ -238,21 +238,23 @@ fn operation_availability_checks(new: &NewCluster, inspection: &ClusterInspectio
     capability_checks(&capabilities(&record, &pki), scheme)
 }
 
-fn warnings(inspection: &ClusterInspection, scheme: Scheme) -> Vec<String> {
+fn warnings(inspection: &ClusterInspection, scheme: Scheme) -> Vec<Warning> {
     let mut warnings = Vec::new();
     if scheme == Scheme::Http {
-        warnings.push(
+        warnings.push(Warning::Risk(
             "The cluster uses plain HTTP. Anyone who can reach the member ports has full control of the cluster \
          and its data."
                 .into(),
-        );
+        ));
     }
     if inspection.fell_back_to_ssh {
-        warnings.push("The console cannot reach all members directly, so it will connect through SSH tunnels.".into());
+        warnings.push(Warning::Cost(
+            "The console cannot reach all members directly, so it will connect through SSH tunnels.".into(),
+        ));
     }
     let unreachable = inspection.members.iter().filter(|m| m.status_error.is_some()).count();
     if unreachable > 0 {
-        warnings.push(format!("{unreachable} of {} members did not respond.", inspection.members.len()));
+        warnings.push(Warning::Risk(format!("{unreachable} of {} members did not respond.", inspection.members.len())));
     }
     warnings
 }

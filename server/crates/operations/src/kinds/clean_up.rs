@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, LaneLocation};
 use crate::error::PlanError;
 use crate::leftovers::delete_commands;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
 use futures::future::join_all;
@@ -76,7 +76,7 @@ fn build_plan(
         hosts: items.iter().filter(|item| item.operation.is_none()).filter_map(|item| item.host.clone()).collect(),
         steps: steps(&items, hosts, opened),
         checks,
-        warnings: consequences.into_iter().collect(),
+        warnings: consequences.into_iter().map(Warning::Declared).collect(),
         point_of_no_return: Some(0),
         confirm: items.iter().any(|item| item.kind.contains_keys() || item.consequence.is_some()).then(|| name.into()),
         logins: hosts.iter().map(login).collect(),
@@ -169,7 +169,7 @@ pub(crate) mod tests {
     fn deleting_member_data_claims_its_cluster_and_needs_a_confirmation() {
         let (data, release) = (sample_plan(), plan_for(&["release"]));
         assert!(data.can_start() && data.cluster.is_some() && data.confirm.is_some());
-        assert_eq!(data.warnings, ["No revert."]);
+        assert_eq!(data.warning_texts(), ["No revert."]);
         assert!(matches!(data.effects().next(), Some(Effect::Guard { condition: Condition::Unused { .. }, .. })));
         assert!(release.can_start() && release.cluster.is_none() && release.confirm.is_none());
     }

@@ -5,7 +5,7 @@ use crate::effect::SpaceCall;
 use crate::error::PlanError;
 use crate::membership::PlanningContext;
 use crate::observe::Observation;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::space;
 use quorate_domain::clusters::NOSPACE;
 use quorate_domain::clusters::space::{CompactParams, DEFAULT_KEEP_REVISIONS};
@@ -22,9 +22,9 @@ pub(super) async fn plan(planner: &Planner, mut params: CompactParams) -> Result
     if let (Some(leader), Some(revision)) = (&leader, params.revision)
         && (revision.0 == 1 || leader.is_compacted_to(revision, space::DEADLINE).await.unwrap_or(false))
     {
-        plan.warnings = vec![format!(
+        plan.warnings = vec![Warning::Risk(format!(
             "There is no history before revision {revision}, so this compaction frees no space. Keep fewer revisions."
-        )];
+        ))];
     }
     Ok(plan)
 }
@@ -52,10 +52,10 @@ fn build_plan(context: &PlanningContext, params: &mut CompactParams) -> Result<P
         space::verify_step(context, &context.down_member_names(), "compact"),
     ];
     plan.point_of_no_return = Some(0);
-    plan.warnings.push(format!(
+    plan.warnings.push(Warning::Declared(format!(
         "The history before revision {revision} is deleted permanently; the current revision is {current}. Watchers that \
          are further behind are canceled."
-    ));
+    )));
     plan.notes.push("Compaction frees pages inside the database. Defragment afterwards to shrink the file.".into());
     Ok(plan)
 }

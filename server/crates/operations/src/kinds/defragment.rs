@@ -3,7 +3,7 @@
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::space::{self, FreeDiskSpace};
 use quorate_domain::clusters::NOSPACE;
 use quorate_domain::clusters::space::DefragmentParams;
@@ -35,7 +35,7 @@ fn build_plan(context: &PlanningContext, params: &DefragmentParams, disks: &Free
     space::defragment(&mut plan, context, &members, disks, Verdict::Fail);
     plan.steps.push(space::verify_step(context, &context.down_member_names(), "defragment"));
     if space::has_alarm(context, NOSPACE) {
-        plan.warnings.push("The NOSPACE alarm stays raised. Use Reclaim space to disarm it.".into());
+        plan.warnings.push(Warning::Cost("The NOSPACE alarm stays raised. Use Reclaim space to disarm it.".into()));
     }
     Ok(plan)
 }

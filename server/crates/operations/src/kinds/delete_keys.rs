@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
 use crate::error::{CallError, PlanError};
 use crate::membership::load_record;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::DeleteKeysParams;
@@ -63,11 +63,11 @@ fn build_plan(
         "This deletes EVERY key in {}. Applications that use the cluster lose all their stored state.",
         record.name
     );
-    plan.warnings = prefix.is_empty().then_some(delete_all_warning).into_iter().collect();
-    plan.warnings.push(format!(
+    plan.warnings = prefix.is_empty().then_some(Warning::Declared(delete_all_warning)).into_iter().collect();
+    plan.warnings.push(Warning::Declared(format!(
         "Deletes {}. Keys written after revision {revision} are not deleted.",
         bulk::describe_keys(keys, &prefix)
-    ));
+    )));
     plan.warnings.extend(scan.is_ok_and(|scan| scan.has_kubernetes_keys).then(bulk::kubernetes_warning));
     plan.notes
         .push("The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into());
@@ -109,7 +109,7 @@ pub(crate) mod tests {
         let scan = PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() };
         let all = plan_with("", Ok(scan));
         assert_eq!(all.confirm.as_deref(), Some("demo"));
-        assert!(all.warnings[0].contains("EVERY key in demo"), "{:?}", all.warnings);
+        assert!(all.warning_texts()[0].contains("EVERY key in demo"), "{:?}", all.warnings);
         let unreachable = plan_with("/app/", Err("no member answers".into()));
         assert!(!unreachable.can_start() && unreachable.checks[0].verdict == Verdict::Fail);
         assert!(!plan_with("/app/", Ok(PrefixScan::default())).can_start(), "there is nothing to delete");

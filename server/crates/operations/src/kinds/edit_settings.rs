@@ -6,7 +6,7 @@ use crate::context::Planner;
 use crate::effect::{ClusterUpdate, SpaceCall, StartChange};
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::space;
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::NOSPACE;
@@ -98,7 +98,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     }
     if params.settings.flags.is_empty() {
         plan.steps.push(Step::new("write_settings", "Write the settings on every member", lanes));
-        plan.warnings.push(
+        plan.notes.push(
             "A rollback restores the configuration files. Members that have already restarted keep the new settings \
              until their next restart."
                 .into(),
@@ -132,7 +132,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     let risks = RISKY_SETTINGS
         .iter()
         .filter(|(name, value, _)| params.settings.flags.get(*name).is_some_and(|new| new == value));
-    plan.warnings.extend(risks.map(|(_, _, risk)| (*risk).to_owned()));
+    plan.warnings.extend(risks.map(|(_, _, risk)| Warning::Risk((*risk).to_owned())));
     plan.confirm = causes_outage.then(|| context.record.name.clone());
     plan.expected_seconds = 4 * u32::try_from(context.members.len()).unwrap_or(1);
     Ok(plan)

@@ -13,7 +13,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember};
-use crate::plan::{Plan, Step};
+use crate::plan::{Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::{ClusterMemberRecord, Scheme};
 use quorate_domain::names::split_url;
@@ -71,7 +71,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
     if plan.steps.iter().any(|step| step.confirmation.is_some()) {
         let warning = "Every client needs a client certificate and HTTPS endpoints. The operation serves both kinds of \
                        client while it waits for you to move them";
-        plan.warnings.push(warning.into());
+        plan.warnings.push(Warning::Cost(warning.into()));
     }
     plan.confirm = survey.restart_stops_writes().then(|| survey.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);

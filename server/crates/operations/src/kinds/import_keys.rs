@@ -30,7 +30,8 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
     let mut plan = build_plan(&record, &params, forecast)?;
     if let Some(report) = stored.file.parsed {
         plan.checks.push(Check::new("format", "", Verdict::Pass, report.summary(), ""));
-        plan.warnings.splice(..0, report.warnings.into_iter().map(|warning| warning.message));
+        plan.warnings
+            .splice(..0, report.warnings.into_iter().map(|warning| crate::plan::Warning::Risk(warning.message)));
     }
     Ok(plan)
 }

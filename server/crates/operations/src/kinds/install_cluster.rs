@@ -7,7 +7,7 @@ use crate::certificates;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::PlanError;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::clusters::quorum::Tolerance;
@@ -37,7 +37,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
         steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
         checks,
         warnings: warnings(&params, &release),
-        notes: notes(&params).collect(),
+        notes: notes(&params, &release).collect(),
         expected_seconds: if params.source == BinarySource::Installed { 8 } else { 15 },
         logins: hosts.iter().map(login).collect(),
         ..Plan::new(KIND, title(&params), serde_json::to_value(&params)?)
@@ -138,22 +138,28 @@ pub(super) fn target(params: &InstallParams) -> ClusterTarget {
 }
 
 /// The plan's informational notes: how clients connect, and minor known issues of the etcd version.
-pub(super) fn notes(params: &InstallParams) -> impl Iterator<Item = String> {
+pub(super) fn notes(params: &InstallParams, release: &ResolvedRelease) -> impl Iterator<Item = String> {
     let version = params.version();
     let notes = version.known_issues().into_iter().filter(|issue| matches!(issue.severity, IssueSeverity::Note));
     let tls = "Clients need a certificate from the cluster's CA. Issue one on the cluster's Security tab.";
     let tls = (params.scheme() == Scheme::Https).then(|| tls.to_owned());
-    tls.into_iter().chain(notes.map(move |issue| format!("etcd {version}: {}", issue.text)))
+    let package = "etcd reads /etc/etcd/etcd.conf and ignores the package's own configuration file.";
+    let package = (params.source == BinarySource::Package).then(|| package.to_owned());
+    tls.into_iter()
+        .chain(release.notes.clone())
+        .chain(package)
+        .chain(notes.map(move |issue| format!("etcd {version}: {}", issue.text)))
 }
 
-pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec<String> {
-    let mut warnings: Vec<String> = Tolerance::size_advice(params.members.len()).into_iter().collect();
+pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec<Warning> {
+    let mut warnings: Vec<Warning> =
+        Tolerance::size_advice(params.members.len()).map(Warning::Risk).into_iter().collect();
     if params.scheme() == Scheme::Http {
-        warnings.push(format!(
+        warnings.push(Warning::Risk(format!(
             "The cluster uses plain HTTP. Anyone who can reach port {} or {} on these hosts has full control \
              of the cluster and its data. Allow access only from the members, the clients and this console.",
             params.client_port, params.peer_port
-        ));
+        )));
     }
     for issue in params.version().known_issues() {
         let severity = match issue.severity {
@@ -161,18 +167,16 @@ pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec
             IssueSeverity::Avoid => "not recommended",
             IssueSeverity::Note => continue,
         };
-        warnings.push(format!("etcd {} ({severity}): {}", params.version(), issue.text));
+        warnings.push(Warning::Risk(format!("etcd {} ({severity}): {}", params.version(), issue.text)));
     }
     warnings.extend(release.warnings.iter().cloned());
-    if params.source == BinarySource::Package {
-        warnings.push("etcd reads /etc/etcd/etcd.conf and ignores the package's own configuration file.".into());
-    }
+
     if params.auto_compaction_hours == 0 {
-        warnings.push(
+        warnings.push(Warning::Risk(
             "Auto-compaction is disabled. Unless a client compacts the history (as Kubernetes does), the database \
          grows until etcd rejects writes."
                 .into(),
-        );
+        ));
     }
     warnings
 }
@@ -321,7 +325,7 @@ pub(crate) mod tests {
     #[test]
     fn tls_install_requires_certificates_and_has_no_plain_listener() {
         let plan = plan_from(Scheme::Https, BinarySource::Download, None);
-        assert!(!plan.warnings.iter().any(|w| w.contains("plain HTTP")), "{:?}", plan.warnings);
+        assert!(!plan.warning_texts().iter().any(|w| w.contains("plain HTTP")), "{:?}", plan.warnings);
         let mut configurations = 0;
         for effect in plan.effects() {
             match effect {
@@ -342,7 +346,7 @@ pub(crate) mod tests {
     #[test]
     fn warns_about_plain_http_and_known_version_issues() {
         let plan = sample_plan();
-        assert!(plan.warnings.iter().any(|w| w.contains("full control of the cluster")), "{:?}", plan.warnings);
-        assert!(plan.warnings.iter().any(|w| w.contains("3.5.32")), "{:?}", plan.warnings);
+        assert!(plan.warning_texts().iter().any(|w| w.contains("full control of the cluster")), "{:?}", plan.warnings);
+        assert!(plan.warning_texts().iter().any(|w| w.contains("3.5.32")), "{:?}", plan.warnings);
     }
 }

@@ -7,7 +7,7 @@ use crate::error::PlanError;
 use crate::firewall::final_members;
 use crate::membership::join::{self, JoinPlan, JoinRequest};
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
 use quorate_domain::MemberId;
@@ -55,7 +55,7 @@ pub(super) async fn plan(planner: &Planner, mut params: MoveMembersParams) -> Re
     let distance = distance_warning(planner, &context, &joining.hosts()[0]).await;
 
     let mut plan = build_plan(context, &params, &joining)?;
-    plan.warnings.extend(distance);
+    plan.warnings.extend(distance.map(Warning::Risk));
     Ok(plan)
 }
 
@@ -110,7 +110,7 @@ fn build_plan(mut context: PlanningContext, params: &MoveMembersParams, joining:
     let advice = "Bring the members back online or replace them, and promote or remove any learner";
     plan.checks.push(context.quorum_check("", &MembershipChange::AddLearner, advice));
     plan.checks.extend(joining.checks.iter().cloned());
-    plan.warnings.clone_from(&joining.warnings);
+    joining.add_warnings(&mut plan);
     plan.warnings.extend(membership::promotion_warning(&context));
     let records: Vec<_> = joining.first_joining_records(usize::MAX).cloned().collect();
     let Some(first) = records.first().cloned() else { return Ok(plan) };

@@ -4,7 +4,7 @@ use crate::context::Planner;
 use crate::effect::MemberCall;
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use quorate_domain::clusters::quorum::{MembershipChange, Tolerance};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::MemberParams;
@@ -31,7 +31,7 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
         &MembershipChange::Promote(id),
         "Wait until the learner is healthy, or remove it",
     ));
-    plan.warnings.extend(Tolerance::size_advice(context.voter_count() + 1));
+    plan.warnings.extend(Tolerance::size_advice(context.voter_count() + 1).map(Warning::Risk));
     plan.warnings.extend(membership::promotion_warning(context));
     let learners: Vec<String> = context.learner_names().into_iter().filter(|name| *name != member_ref.name).collect();
     plan.steps = vec![

@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::SpaceCall;
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
-use crate::plan::{Plan, Step};
+use crate::plan::{Plan, Step, Warning};
 use crate::restoring::smallest_quota;
 use crate::space::{self, FreeDiskSpace};
 use quorate_domain::clusters::NOSPACE;
@@ -31,11 +31,9 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let mut plan = super::base_plan(KIND, context, format!("{}: reclaim space", context.record.name), params)?;
     space::drop_version_and_alarm_checks(&mut plan, context, &[NOSPACE]);
-    plan.warnings.push(
-        "All history before the current revision is deleted permanently. Current keys are not changed. Watchers that are \
+    plan.warnings.push(Warning::Declared("All history before the current revision is deleted permanently. Current keys are not changed. Watchers that are \
          behind are canceled."
-            .into(),
-    );
+            .into()));
     let step = |key: &str, title: &str, call: SpaceCall| space::step(context, key, title, vec![call]);
     let title = "Compact the history to the current revision";
     plan.steps.push(step("compact", title, SpaceCall::Compact { revision: None }));
@@ -56,9 +54,9 @@ fn build_plan(
         ),
     ]);
     for learner in context.learner_names() {
-        plan.warnings.push(format!(
+        plan.warnings.push(Warning::Risk(format!(
             "etcd cannot defragment the learner {learner}. If its database is full, it raises the alarm again: remove it first."
-        ));
+        )));
     }
     Ok(plan)
 }

@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterUpdate, Effect, HostCleanup, MemberCall};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::restoring::settings::wal_dir;
 use crate::shell::command_line;
 use crate::steps::ReversibleActions;
@@ -207,13 +207,13 @@ pub(super) fn manual_cleanup_check(member: &ClusterMember) -> Option<Check> {
     Some(Check::new("contact", member.name(), Verdict::Warn, reason, advice))
 }
 
-fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[String]) -> Vec<String> {
+fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[String]) -> Vec<Warning> {
     let voters = leaving.iter().filter(|member| membership::is_voter(member)).count();
     let mut warnings = Vec::new();
     if voters > 0 {
-        warnings.extend(Tolerance::size_advice(context.voter_count().saturating_sub(voters)));
+        warnings.extend(Tolerance::size_advice(context.voter_count().saturating_sub(voters)).map(Warning::Risk));
     }
-    warnings.extend_from_slice(clients);
+    warnings.extend(clients.iter().cloned().map(Warning::Risk));
     warnings
 }
 
@@ -248,7 +248,7 @@ pub(crate) mod tests {
         assert_eq!((plan.point_of_no_return, plan.confirm.as_deref()), (Some(1), Some("demo")));
         let text = plan.notes.join("\n");
         assert!(text.contains("http://10.77.0.12:2379,http://10.77.0.13:2379"), "{text}");
-        let text = plan.warnings.join("\n");
+        let text = plan.warning_texts().join("\n");
         assert!(text.contains("10.1.1.9 (2)"), "{text}");
     }
 

@@ -11,7 +11,7 @@ use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::effect::{ClusterTarget, Issuer, PkiWork};
 use crate::error::PlanError;
 use crate::membership;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::monitoring::diagnosis::Remedy;
 use quorate_domain::names::split_url;
@@ -69,7 +69,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
                     // An automatic renewal keeps the lifetime that a user chose.
                     let days =
                         params.lifetime_days.or(node.files.lifetime_days_to_preserve(pair).filter(|_| params.only_due));
-                    plan.warnings.extend(lifetime_change_warning(survey, node, pair, &issuer, days));
+                    plan.warnings.extend(lifetime_change_warning(survey, node, pair, &issuer, days).map(Warning::Cost));
                     work = work.then(replace_key_pair(node, &new, issuer, days, &params.token));
                 }
                 Err(check) => failed_checks.push(check),
@@ -125,7 +125,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     }
     plan.notes.push("Client certificates are not renewed. Issue new ones on the Security tab".into());
     if survey.context.record.members.iter().any(|member| member.layout.is_static_pod()) {
-        plan.warnings.push(KUBEADM_CLIENTS_WARNING.into());
+        plan.warnings.push(Warning::Risk(KUBEADM_CLIENTS_WARNING.into()));
     }
     Ok(plan)
 }
@@ -415,7 +415,8 @@ pub(crate) mod tests {
     #[test]
     fn plan_warns_about_the_apiserver_etcd_client_certificate_on_static_pods() {
         use quorate_domain::clusters::{Layout, Manager};
-        let warns = |survey: &TlsSurvey| plan_for(survey, false).warnings.concat().contains("apiserver-etcd-client");
+        let warns =
+            |survey: &TlsSurvey| plan_for(survey, false).warning_texts().concat().contains("apiserver-etcd-client");
         let mut survey = survey_with_tls();
         assert!(!warns(&survey));
         survey.context.record.members[0].layout =
@@ -430,7 +431,7 @@ pub(crate) mod tests {
             let cluster = survey.context.record.id.clone();
             build_plan(&survey, &RenewParams { lifetime_days, token: "tok".into(), ..RenewParams::new(cluster) }, &[])
         };
-        let warnings = |days| plan(days).expect("a plan").warnings.join("\n");
+        let warnings = |days| plan(days).expect("a plan").warning_texts().join("\n");
         assert!(!warnings(None).contains("lifetime"));
         assert!(warnings(Some(90)).contains("from 365 to 90 days, as requested"));
         assert!(warnings(Some(MAX_LIFETIME_DAYS)).contains("to 3653 days, because the CA expires"));

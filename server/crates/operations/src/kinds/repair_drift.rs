@@ -199,7 +199,7 @@ fn add_drift_steps(plan: &mut Plan, inspection: &DriftInspection, params: &Repai
         Step::new("repair", "Write the expected configuration files", lanes),
         membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), &params.token),
     ];
-    plan.warnings.push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
+    plan.notes.push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
 }
 
 fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &str) -> Result<Option<Lane>, String> {

@@ -9,7 +9,7 @@ use crate::effect::{Condition, Effect, MemberCall};
 use crate::error::PlanError;
 use crate::membership::join::{self, JoinPlan, JoinRequest};
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::provision::login;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberRole;
@@ -71,16 +71,16 @@ fn build_plan(
     }));
     plan.checks.extend(quorum_checks(context, leaving));
     plan.checks.extend(joining.checks.iter().cloned());
-    plan.warnings.clone_from(&joining.warnings);
+    joining.add_warnings(&mut plan);
     plan.warnings.extend(membership::promotion_warning(context));
     if leaving.len() > 1 {
         let names: Vec<String> = leaving.iter().map(|member| member.name()).collect();
-        plan.warnings.push(format!(
+        plan.warnings.push(Warning::Cost(format!(
             "etcd {} cannot add a member while any voting member is down, so the plan removes all of these \
              members: {}. Add the others again afterwards",
             context.version(),
             names.join(", ")
-        ));
+        )));
     }
     let leaving_ids: Vec<MemberId> = leaving.iter().map(|member| member.listed.id).collect();
     let endpoints = membership::endpoints(context, &leaving_ids, &joining.client_urls());
@@ -248,7 +248,7 @@ pub(crate) mod tests {
             !plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })),
             "etcd rejects writes during the alarm"
         );
-        assert!(plan.warnings.iter().any(|warning| warning.ends_with("alarm disarm")), "{:?}", plan.warnings);
+        assert!(plan.warning_texts().iter().any(|warning| warning.ends_with("alarm disarm")), "{:?}", plan.warnings);
         let other = plan_for(&context, 1, 4);
         let alarm = other.checks.iter().find(|check| check.name == "alarms").expect("a check");
         assert!(alarm.verdict == Verdict::Fail && alarm.advice.starts_with("Replace the member"), "{alarm:?}");

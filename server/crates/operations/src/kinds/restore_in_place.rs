@@ -7,7 +7,7 @@ use crate::context::Planner;
 use crate::effect::{AuthChange, ClusterTarget};
 use crate::error::PlanError;
 use crate::membership;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::provision::login;
 use crate::restoring::inspect::{self, LiveStatus, MemberHost};
 use crate::restoring::{
@@ -197,20 +197,21 @@ fn warnings(
     snapshot: &Snapshot,
     live: &LiveStatus,
     history: &RestoreHistory,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let mut warnings = vec![
-        format!(
+        Warning::Cost(format!(
             "{}: {} is unavailable until you open it to clients again.",
             all_members_stop_text(record.members.len()),
             record.name
-        ),
-        restoring::data_loss_warning(snapshot, live.revision, history),
+        )),
+        Warning::Declared(restoring::data_loss_warning(snapshot, live.revision, history)),
         restoring::clients_warning(record),
     ];
     warnings.extend(restoring::bump_warning(params.bump));
     if snapshot.cluster.as_ref() != Some(&record.id) {
         let origin = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
-        warnings.push(format!("This snapshot was not taken from {}. It is from {origin}.", record.name));
+        warnings
+            .push(Warning::Declared(format!("This snapshot was not taken from {}. It is from {origin}.", record.name)));
     }
     warnings
 }

@@ -154,7 +154,7 @@ fn build_plan(
         notes: ca
             .note()
             .into_iter()
-            .chain(install_cluster::notes(install))
+            .chain(install_cluster::notes(install, release))
             .chain(restoring::bump_note(params.bump()))
             .collect(),
         expected_seconds: 30,

@@ -6,7 +6,7 @@ use crate::context::Planner;
 use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation, RestoredData, SnapshotWork};
 use crate::error::PlanError;
 use crate::membership;
-use crate::plan::{Lane, Plan, Step, StepRole};
+use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::provision::login;
 use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
 use crate::restoring::{RestoredAuth, member_list_check, ports, unregistered_host_check, unusable_config_check};
@@ -229,7 +229,7 @@ fn member_count_check(record: &ClusterRecord, saved: &PreRestoreState) -> Option
     })
 }
 
-fn warnings(record: &ClusterRecord, live: &LiveStatus, revision: Option<u64>) -> Vec<String> {
+fn warnings(record: &ClusterRecord, live: &LiveStatus, revision: Option<u64>) -> Vec<Warning> {
     let data_loss = match (live.revision, revision) {
         (Some(current), Some(initial)) if current.0 >= initial => {
             format!("All writes since the restore will be lost ({}).", pluralize(current.0 - initial, "revision"))
@@ -237,9 +237,13 @@ fn warnings(record: &ClusterRecord, live: &LiveStatus, revision: Option<u64>) ->
         _ => "All writes since the restore will be lost.".to_owned(),
     };
     vec![
-        format!("{}: {} is unavailable during the revert.", all_members_stop_text(record.members.len()), record.name),
-        data_loss,
-        "The revision returns to its pre-restore value. Restart all clients that watch keys.".into(),
+        Warning::Cost(format!(
+            "{}: {} is unavailable during the revert.",
+            all_members_stop_text(record.members.len()),
+            record.name
+        )),
+        Warning::Declared(data_loss),
+        Warning::Cost("The revision returns to its pre-restore value. Restart all clients that watch keys.".into()),
     ]
 }
 
@@ -396,7 +400,7 @@ pub(crate) mod tests {
     fn revert_reports_its_data_loss_and_deletes_nothing() {
         let plan = sample_plan();
         assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"), "{:?}", plan.checks);
-        assert!(plan.warnings.iter().any(|w| w.contains("500 revisions")), "{:?}", plan.warnings);
+        assert!(plan.warning_texts().iter().any(|w| w.contains("500 revisions")), "{:?}", plan.warnings);
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
         let expected = ["save", "hold", "stop", "set_aside", "bring_back", "configure", "start", "verify", "note"];
         assert_eq!(keys, expected);

@@ -8,7 +8,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Issuer, PkiWork};
 use crate::error::PlanError;
 use crate::membership;
-use crate::plan::{Lane, Plan, Step, StepRole};
+use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::steps::{ReversibleActions, files};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
@@ -42,7 +42,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
         plan.steps.extend(rotation.simultaneous_steps());
         let warning = "Certificates have expired, so all members restart at the same time. Afterwards, every client needs \
                        the new CA and a new certificate from the Security tab";
-        plan.warnings.push(warning.into());
+        plan.warnings.push(Warning::Cost(warning.into()));
         if !survey.nodes.iter().any(|node| node.has_expired(survey.now)) {
             let message = "only the console's client certificate has expired, so the cluster may be healthy";
             let advice =
@@ -54,7 +54,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
         plan.steps.extend(rotation.rolling_steps());
         let warning =
             "Every client needs a new CA file and a new certificate. The operation waits for you to distribute them";
-        plan.warnings.push(warning.into());
+        plan.warnings.push(Warning::Cost(warning.into()));
     }
     let trusted = survey.nodes.iter().flat_map(|node| &node.files.trust);
     let paths: BTreeSet<&str> = trusted.clone().map(|file| file.path.as_str()).collect();

@@ -89,8 +89,7 @@ fn build_plan(
         point_of_no_return: u32::try_from(steps.len()).ok().map(|steps| steps.saturating_sub(1)),
         steps,
         checks,
-        warnings: warnings(params.finish),
-        notes: notes(own_key_hosts),
+        notes: backup_note(params.finish).into_iter().chain(notes(own_key_hosts)).collect(),
         logins: reachable.into_iter().map(login).collect(),
         ..Plan::new(KIND, format!("{verb} the console's SSH key{host_count}"), serde_json::to_value(params)?)
     })
@@ -139,15 +138,10 @@ fn login_check(probe: &LoginProbe) -> Check {
     Check::new("entered", host.name.as_str(), verdict, message, advice)
 }
 
-fn warnings(finish: bool) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if !finish {
-        let backup_warning = "Console backups taken before this rotation contain only the previous key, which the hosts will no \
-         longer accept. If automatic console backups are enabled, a new backup is taken immediately. \
-         Otherwise, take one afterwards.";
-        warnings.push(backup_warning.to_owned());
-    }
-    warnings
+fn backup_note(finish: bool) -> Option<String> {
+    let note = "Console backups taken before this rotation contain only the previous key, which the hosts will no longer \
+        accept. If automatic console backups are enabled, a new backup is taken immediately. Otherwise, take one afterwards.";
+    (!finish).then(|| note.to_owned())
 }
 
 fn notes(own_key_hosts: &[HostSummary]) -> Vec<String> {

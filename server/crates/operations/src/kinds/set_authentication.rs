@@ -9,7 +9,7 @@ use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, Lane
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, PlanningContext};
 use crate::observe::Observation;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use clients::DetectedClients;
 use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT};
@@ -147,19 +147,20 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
     }
     let client_checks = clients.checks(auth, context.version()).into_iter();
     plan.checks.extend(client_checks.map(|check| BROKEN_CLIENTS.apply(check, params.ignore_client_checks)));
-    plan.warnings.push(
+    plan.warnings.push(Warning::Declared(
         "Every client without credentials loses access as soon as authentication is enabled. Create a user for each \
          client and add it to the client's configuration first."
             .into(),
-    );
+    ));
     if target.members.iter().any(|member| member.client_url.starts_with("https:")) {
-        plan.warnings.push(format!(
+        plan.warnings.push(Warning::Risk(format!(
             "etcd's JSON gateway{} then refuses every client certificate that has a Common Name, \
              even with a password. Give its clients a certificate without one first.",
             if clients.patroni.is_empty() { "" } else { ", which Patroni uses," }
-        ));
+        )));
     } else {
-        plan.warnings.push("The cluster does not use TLS, so passwords cross the network unencrypted.".into());
+        plan.warnings
+            .push(Warning::Risk("The cluster does not use TLS, so passwords cross the network unencrypted.".into()));
     }
     plan.notes.push(format!(
         "The console authenticates as {user}, with a password that it stores encrypted. A rollback disables \
@@ -186,7 +187,9 @@ fn add_disable_steps(plan: &mut Plan, context: &PlanningContext, token: &str) {
         Step::new("disable", "Disable authentication", vec![Lane::new(target.location(), toggle_auth)]),
         membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), token),
     ];
-    plan.warnings.push("Every client that can connect to the cluster gets full access to all keys and users.".into());
+    plan.warnings.push(Warning::Declared(
+        "Every client that can connect to the cluster gets full access to all keys and users.".into(),
+    ));
     plan.notes
         .push("Users, roles and the console's login are kept, and apply again if you enable authentication.".into());
 }

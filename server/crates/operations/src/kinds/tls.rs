@@ -15,7 +15,7 @@ use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::provision::login;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
@@ -130,7 +130,7 @@ impl TlsSurvey {
             plan.logins = self.nodes.iter().map(|node| login(&node.host)).collect();
         }
         let issuer = self.pki.ca(if kind == OperationKind::RotateCa { CaSlot::Next } else { CaSlot::Current });
-        plan.warnings.extend(issuer.and_then(|ca| quorate_pki::strict_client_warning(&ca.pem)));
+        plan.warnings.extend(issuer.and_then(|ca| quorate_pki::strict_client_warning(&ca.pem)).map(Warning::Risk));
         // A renewal also replaces certificates that a fast clock has dated in the future.
         let repairs_dates = kind == OperationKind::RenewCertificates && self.has_invalid_certificate();
         if self.is_locked_out() || repairs_dates && self.context.observation.is_err() {

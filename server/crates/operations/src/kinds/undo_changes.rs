@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeysCall};
 use crate::error::{CallError, PlanError};
 use crate::membership::load_record;
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_PREFIX, Key, UndoChangesParams};
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -123,7 +123,10 @@ fn build_plan(
     ];
     if params.prefix.is_empty() {
         let changes = if params.only_deleted { "deletions" } else { "changes" };
-        plan.warnings.push(format!("This reverts the {changes} of EVERY application that uses {}.", record.name));
+        plan.warnings.push(Warning::Declared(format!(
+            "This reverts the {changes} of EVERY application that uses {}.",
+            record.name
+        )));
         plan.confirm = Some(record.name.clone());
     }
     match preview {
@@ -134,7 +137,10 @@ fn build_plan(
             for action in [RevertAction::SkipChanged, RevertAction::SkipLeased] {
                 if let Some((count, _)) = preview.actions.get(&action) {
                     let count = format_thousands(*count);
-                    plan.warnings.push(format!("Keys {}: {count}. The checks list the first keys.", action.label()));
+                    plan.warnings.push(Warning::Cost(format!(
+                        "Keys {}: {count}. The checks list the first keys.",
+                        action.label()
+                    )));
                 }
             }
             plan.warnings.extend(preview.has_kubernetes_keys.then(bulk::kubernetes_warning));
@@ -152,7 +158,8 @@ fn build_plan(
         }
     }
     if params.include_leased {
-        plan.warnings.push("Leased keys are reverted too, which can move a lock or a leader key.".into());
+        plan.warnings
+            .push(Warning::Accepted("Leased keys are reverted too, which can move a lock or a leader key.".into()));
         plan.notes.push("A key gets its earlier lease. It is skipped if that lease has expired.".into());
     }
     plan.notes.push("The undo is not atomic. It writes new revisions, which clients see as ordinary changes.".into());

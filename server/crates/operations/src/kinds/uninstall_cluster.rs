@@ -9,7 +9,7 @@ use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run};
 use crate::error::{CallError, PlanError};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
 use crate::restoring::settings::wal_dir;
 use crate::shell::command_line;
@@ -80,7 +80,7 @@ fn build_plan(
     });
     let lanes: Vec<Lane> = stoppable.clone().map(|member_host| retire_lane(member_host, &params.token)).collect();
     let keys: Vec<Lane> = stoppable.filter(|_| !record.adopted).filter_map(delete_tls_key_lane).collect();
-    let (notes, point_of_no_return) = match keys.is_empty() {
+    let (mut notes, point_of_no_return) = match keys.is_empty() {
         true => (Vec::new(), None),
         false => (vec![format!("The members' private TLS keys ({MANAGED_KEY_PATH}) are deleted.")], Some(1)),
     };
@@ -91,28 +91,27 @@ fn build_plan(
     };
     let (mut steps, mut warnings) = (Vec::new(), Vec::new());
     if lanes.is_empty() {
-        warnings
-            .push("No member is stopped and no data is moved. The cluster is only removed from the console.".into());
+        warnings.push(Warning::Risk(
+            "No member is stopped and no data is moved. The cluster is only removed from the console.".into(),
+        ));
     } else {
         steps.push(Step::new("lay_to_rest", "Stop and disable etcd on all hosts, and move the data aside", lanes));
-        warnings = vec![
-            format!(
-                "{}: {} becomes unavailable to all clients.",
-                all_members_stop_text(record.members.len()),
-                record.name
-            ),
-            "The data is moved aside on each host, not deleted. Binaries and configuration are kept.".into(),
-        ];
+        warnings.push(Warning::Declared(format!(
+            "{}: {} becomes unavailable to all clients.",
+            all_members_stop_text(record.members.len()),
+            record.name
+        )));
+        notes.push("The data is moved aside on each host, not deleted. Binaries and configuration are kept.".into());
         if member_hosts.iter().any(|member| member.host.facts.as_ref().is_none_or(|facts| facts.etcd.packaged)) {
-            warnings.push("If etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd.".into());
+            notes.push("If etcd is a Debian package, do not purge it: purging deletes /var/lib/etcd.".into());
         }
     }
     let unverified = member_hosts.iter().filter(|host| host.host_access.is_ok() && host.member_list.is_none());
     warnings.extend(unverified.map(|host| {
-        format!(
+        Warning::Risk(format!(
             "etcd on {} did not respond, so it is not verified that it still belongs to this cluster.",
             host.host.name
-        )
+        ))
     }));
     steps.extend((!keys.is_empty()).then(|| Step::new("delete_keys", "Delete the members' private TLS keys", keys)));
     steps.push(Step::new("forget", "Remove the cluster from the console", vec![Lane::new(cluster, unregister)]));
@@ -282,7 +281,7 @@ pub(crate) mod tests {
         let params = UninstallParams { cluster: record.id.clone(), token: "t".into() };
         let plan = build_plan(&record, &params, &[], &["lab1".to_owned()]).expect("a plan");
         assert_eq!(plan.steps.iter().map(|step| step.key.as_str()).collect::<Vec<_>>(), ["forget"]);
-        assert!(plan.warnings[0].starts_with("No member is stopped"), "{:?}", plan.warnings);
+        assert!(plan.warning_texts()[0].starts_with("No member is stopped"), "{:?}", plan.warnings);
     }
 
     #[test]

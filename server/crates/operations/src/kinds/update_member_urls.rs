@@ -14,7 +14,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTION_BUG, LaneLocation, MemberCall, MemberRef};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext};
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::{ReversibleActions, start_marker};
 use preflight_checks::UrlPreflight;
 use quorate_domain::clusters::{ClusterMemberRecord, client_url};
@@ -102,7 +102,7 @@ fn build_plan(
         let endpoints = membership::endpoints(context, &[member.listed.id], std::slice::from_ref(&params.client_url));
         plan.notes.push(format!("New client endpoints: {endpoints}"));
     }
-    plan.warnings.extend(preflight.client_warnings);
+    plan.warnings.extend(preflight.client_warnings.into_iter().map(Warning::Risk));
     plan.confirm = change.outage.then(|| context.record.name.clone());
     plan.expected_seconds = 8;
     Ok(plan)

@@ -10,7 +10,7 @@ pub(crate) mod tests;
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
-use crate::plan::Plan;
+use crate::plan::{Plan, Warning};
 use crate::upgrade_clients::{self, V2CleanupPlan};
 use nodes::Node;
 use quorate_domain::etcd::version::Version;
@@ -100,12 +100,15 @@ fn build_plan(
     }
     plan.checks.extend(releases.checks.iter().chain(&v2.checks).cloned());
     plan.warnings.extend(releases.warnings.iter().cloned());
+    if releases.source == BinarySource::Package {
+        plan.notes.push("The packages are installed last, which can restart each member once more.".into());
+    }
     if from < Version::OLDEST_MANAGED && context.record.access.is_some() {
-        plan.warnings.push(
+        plan.warnings.push(Warning::Risk(
             "If authentication is enabled, do not add users or change passwords during the upgrade: etcd 3.5 writes \
              these changes in a format that 3.4 cannot read."
                 .into(),
-        );
+        ));
     }
     for node in nodes {
         plan.checks.push(membership::restart_check(context, node.member));

@@ -7,7 +7,7 @@
 use super::{PlanningContext, wait_for_agreement};
 use crate::effect::ClusterTarget;
 use crate::observe::Observation;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::CORRUPT;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
@@ -49,9 +49,9 @@ pub(crate) fn all_alarms_match(context: &PlanningContext, predicate: impl Fn(&Al
 pub(crate) fn allow_despite_alarms(plan: &mut Plan, reason: &str, when: &str, endpoints: &str) {
     warn_about_alarms(plan, reason);
     let disarm_command = format!("etcdctl --endpoints={endpoints} alarm disarm");
-    plan.warnings.push(format!(
+    plan.warnings.push(Warning::Cost(format!(
         "etcd rejects writes until the alarm is disarmed. {when}, use the alarm's button on the overview, or run: {disarm_command}"
-    ));
+    )));
 }
 
 pub(crate) fn warn_about_alarms(plan: &mut Plan, reason: &str) {

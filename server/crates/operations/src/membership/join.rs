@@ -21,7 +21,7 @@ use super::{ClusterMember, PlanningContext, initial_cluster};
 use crate::certificates::TlsFiles;
 use crate::config::MemberConfig;
 use crate::effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget};
-use crate::plan::{Lane, Step, StepRole};
+use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey};
 use crate::service::systemd;
 use crate::steps::ReversibleActions;
@@ -66,8 +66,7 @@ pub(crate) struct JoinPlan {
     /// The members that were removed outside the console, each with the lane that retires it.
     former: Vec<(String, Lane)>,
     pub checks: Vec<Check>,
-    /// Warnings about the source of the binaries.
-    pub warnings: Vec<String>,
+    warnings: Vec<Warning>,
 }
 
 struct NewMember {
@@ -115,6 +114,11 @@ impl JoinPlan {
             checks: Vec::new(),
             warnings: Vec::new(),
         }
+    }
+
+    pub fn add_warnings(&self, plan: &mut Plan) {
+        plan.warnings.extend_from_slice(&self.warnings);
+        plan.notes.extend_from_slice(&self.release.notes);
     }
 
     /// Derives each new member from the template. `installed` is the existing etcd installation of each host.

@@ -322,6 +322,8 @@ pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipCh
     let restart = matches!(change, MembershipChange::Restart(_));
     let (verdict, advice) = match (&evaluation.refused, evaluation.loses_fault_tolerance()) {
         (Some(_), _) => (Verdict::Fail, advice),
+        // This is true of every restart of three members, so a warning would hide the others.
+        (None, true) if restart && roster.members.iter().all(|member| member.healthy) => (Verdict::Pass, ""),
         (None, true) if restart => (Verdict::Warn, "During the restart, one more member failure causes quorum loss"),
         (None, true) => (
             Verdict::Warn,

@@ -4,7 +4,7 @@ use crate::context::Planner;
 use crate::effect::{Condition, Effect, MemberCall, MemberRef};
 use crate::error::CallError;
 use crate::firewall::final_members;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{PatroniScope, removal};
@@ -27,14 +27,17 @@ impl Planner {
         if scopes.is_none() && !plan.can_start() {
             return;
         }
-        plan.warnings.push(scopes.map_or(removal::UNKNOWN_WARNING, |_| removal::ENDPOINTS_WARNING).into());
+        plan.warnings
+            .push(Warning::Risk(scopes.map_or(removal::UNKNOWN_WARNING, |_| removal::ENDPOINTS_WARNING).into()));
 
         let known = self.clusters.last_known_members(&id);
         let is_down =
             |leaving: &MemberRef| known.iter().any(|member| Some(member.id) == leaving.id && member.poll_failed());
         let Some(index) = wait_index(&plan.steps, is_down) else { return };
         if skips {
-            return plan.warnings.push("The removal does not wait for Patroni, which can demote its primary.".into());
+            return plan.warnings.push(Warning::Accepted(
+                "The removal does not wait for Patroni, which can demote its primary.".into(),
+            ));
         }
 
         let members: Vec<String> = final_members(plan).into_iter().flatten().map(|member| member.name).collect();

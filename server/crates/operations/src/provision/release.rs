@@ -5,6 +5,7 @@
 
 use super::survey::Survey;
 use crate::error::CallError;
+use crate::plan::Warning;
 use crate::steps::binaries::Release;
 use futures::future::join_all;
 use quorate_domain::etcd::version::{Arch, Version, default_candidates, suggested_version};
@@ -20,7 +21,8 @@ pub(crate) struct ResolvedRelease {
     releases: Vec<Release>,
     /// Contains a failed check if an archive is unavailable.
     pub checks: Vec<Check>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
+    pub notes: Vec<String>,
 }
 
 impl ResolvedRelease {
@@ -55,7 +57,7 @@ pub(crate) async fn default_version(params: &InstallParams, survey: &Survey, res
 /// has no releases if etcd is not installed from an archive.
 pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> ResolvedRelease {
     if params.source == BinarySource::Package {
-        return ResolvedRelease { warnings: package_warnings(survey), ..ResolvedRelease::default() };
+        return ResolvedRelease { notes: package_notes(survey), ..ResolvedRelease::default() };
     }
     if !params.source.uses_archive() {
         return ResolvedRelease::default();
@@ -92,7 +94,7 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveT
         match resolve_archive_digest(params, &probes, arch, &archive).await {
             Ok((sha256, trust)) => {
                 if trust == DigestTrust::Mirror {
-                    resolved.warnings.push(mirror_warning(params));
+                    resolved.warnings.push(Warning::Risk(mirror_warning(params)));
                 }
                 resolved.checks.push(release_check(
                     Verdict::Pass,
@@ -111,17 +113,17 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveT
     resolved
 }
 
-fn package_warnings(survey: &Survey) -> Vec<String> {
-    let mut warnings = vec![
+fn package_notes(survey: &Survey) -> Vec<String> {
+    let mut notes = vec![
         "The packages come from each host's configured repositories. The console does not verify their checksums."
             .into(),
     ];
     let managers =
         survey.hosts.iter().filter_map(|surveyed| Some(surveyed.facts.as_ref().ok()?.packages.as_ref()?.manager));
     if managers.into_iter().any(|manager| manager == PackageManager::Apt) {
-        warnings.push("Do not purge the package: purging deletes /var/lib/etcd.".into());
+        notes.push("Do not purge the package: purging deletes /var/lib/etcd.".into());
     }
-    warnings
+    notes
 }
 
 fn mirror_warning(params: &InstallParams) -> String {

@@ -7,7 +7,7 @@ use crate::certificates::credentials_id;
 use crate::context::Planner;
 use crate::effect::{Action, AuthCall, AuthChange, ClusterTarget, ClusterUpdate, Effect, LaneLocation, UserSource};
 use crate::error::PlanError;
-use crate::plan::{Lane, Plan, Step, StepRole};
+use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::steps::ReversibleActions;
 use current::CurrentAuth;
 use quorate_domain::SecretId;
@@ -217,9 +217,8 @@ impl RestoredAuth {
     pub fn add_to(self, mut plan: Plan) -> Plan {
         plan.checks.extend(self.check);
 
-        // Only the outage and the lost writes matter more.
-        let position = plan.warnings.len().min(2);
-        plan.warnings.splice(position..position, self.warnings.into_iter().chain(self.login_note));
+        plan.warnings
+            .extend(self.warnings.into_iter().map(Warning::Declared).chain(self.login_note.map(Warning::Cost)));
 
         if let Some(last) = plan.steps.last_mut().and_then(|step| step.lanes.last_mut()) {
             // First, so that a failed verification of the open cluster does not hide the loss of authentication.

@@ -2,6 +2,7 @@
 
 use super::steps::{DataSource, RecoveryPlanBuilder};
 use super::{MemberDisposition, SourceInputs, SurvivorReport, source_host};
+use crate::plan::Warning;
 use crate::restoring;
 use crate::restoring::MemberRestore;
 use crate::restoring::inspect::{HostInspection, MemberHost};
@@ -245,27 +246,32 @@ pub(super) fn warnings(
     (report, inputs): (&SurvivorReport, &SourceInputs),
     dispositions: &[(&ClusterMemberRecord, MemberDisposition<'_>)],
     builder: &RecoveryPlanBuilder<'_>,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let included: Vec<&str> = builder.members_after.iter().map(|m| m.name.as_str()).collect();
-    let mut warnings = vec![format!(
+    let mut warnings = vec![Warning::Cost(format!(
         "{} restarts with {} of its {} members ({}).",
         record.name,
         included.len(),
         record.members.len(),
         included.join(", ")
-    )];
+    ))];
     warnings.retain(|_| !included.is_empty());
-    warnings.extend(report.membership.warnings());
+    warnings.extend(report.membership.warnings().map(Warning::Risk));
     let source = params.source.as_ref();
     let option = report.options(inputs.snapshot.as_ref());
-    warnings.extend(option.into_iter().filter(|option| Some(&option.source) == source).map(|option| option.data_loss));
+    warnings.extend(
+        option
+            .into_iter()
+            .filter(|option| Some(&option.source) == source)
+            .map(|option| Warning::Declared(option.data_loss)),
+    );
     let unfenced: Vec<&str> = builder.unfenced.iter().map(|task| task.host_name.as_str()).collect();
     if !unfenced.is_empty() {
-        warnings.push(format!(
+        warnings.push(Warning::Accepted(format!(
             "Not fenced: {}. If they return after you open the cluster, they can serve stale data and accept writes \
              until the console stops them. Start one host at a time.",
             unfenced.join(", ")
-        ));
+        )));
     }
     let locking_operations = dispositions.iter().filter_map(|(_, disposition)| match disposition {
         MemberDisposition::Included(member_host, _) | MemberDisposition::Excluded(member_host, _) => {
@@ -277,10 +283,10 @@ pub(super) fn warnings(
     locking_operations.sort();
     locking_operations.dedup();
     warnings.extend(locking_operations.iter().map(|operation| {
-        format!(
+        Warning::Cost(format!(
             "Operation {operation} has locked these hosts. If it is a paused operation of this cluster, starting this \
          recovery ends it as if you chose Finish manually."
-        )
+        ))
     }));
     warnings.extend(restoring::bump_warning(params.bump));
     warnings.push(restoring::clients_warning(record));

@@ -107,7 +107,7 @@ fn restores_data_before_starting_members_and_admits_clients_after_confirmation()
     assert_eq!((plan.point_of_no_return, plan.confirm.as_deref()), (Some(13), Some("demo")));
     let waits: Vec<&str> = plan.steps.iter().filter(|s| s.confirmation.is_some()).map(|s| s.key.as_str()).collect();
     assert_eq!(waits, ["open_lab1"]);
-    let text = plan.warnings.join("\n");
+    let text = plan.warning_texts().join("\n");
     assert!(text.contains("500 revisions") && !text.contains("bump"), "{text}");
     assert!(!text.contains("Kubernetes") && !text.contains("Patroni"), "{text}");
     let text = plan.notes.join("\n");

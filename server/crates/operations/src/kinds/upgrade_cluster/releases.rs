@@ -2,6 +2,7 @@
 
 use super::nodes::Node;
 use crate::error::PlanError;
+use crate::plan::Warning;
 use crate::provision::{ArchiveTarget, ResolvedRelease, resolve_archives};
 use crate::steps::ReversibleActions;
 use crate::steps::staging::StagingDir;
@@ -21,7 +22,7 @@ pub(super) struct Releases {
     /// The archive of each release. Empty if the source is a package.
     pub archives: BTreeMap<Version, ResolvedRelease>,
     pub checks: Vec<Check>,
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// Finds the releases, and completes `via` and `source` in `params`.
@@ -129,7 +130,7 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
         source: BinarySource::Package,
         archives: BTreeMap::new(),
         checks: nodes.iter().map(check).collect(),
-        warnings: vec!["The packages are installed last, which can restart each member once more.".into()],
+        warnings: Vec::new(),
     }
 }
 
@@ -148,7 +149,7 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
     let installs: Vec<InstallParams> = versions.iter().map(install).collect();
     let resolved = join_all(installs.iter().map(|install| resolve_archives(install, archive_targets()))).await;
     let mut checks: Vec<Check> = resolved.iter().flat_map(|release| release.checks.clone()).collect();
-    let mut warnings: Vec<String> = resolved.iter().flat_map(|release| release.warnings.clone()).collect();
+    let mut warnings: Vec<Warning> = resolved.iter().flat_map(|release| release.warnings.clone()).collect();
     warnings.dedup();
     for node in nodes {
         let (name, binary) = (node.member.name(), &node.config.binary);

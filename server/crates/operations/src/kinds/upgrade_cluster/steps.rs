@@ -261,7 +261,7 @@ impl StepBuilder<'_> {
         }
         if self.plan.point_of_no_return.is_none() {
             self.mark_point_of_no_return();
-            self.plan.warnings.push(format!(
+            self.plan.notes.push(format!(
                 "You can roll back until the last member has started on etcd {to}. After that, only a downgrade or \
                  the snapshot returns the cluster to an earlier minor version."
             ));

@@ -6,7 +6,7 @@ use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{LaneLocation, MemberTarget};
 use crate::membership::PlanningContext;
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, Warning};
 use crate::restoring::settings::wal_dir;
 use crate::service;
 use crate::steps::retire::Retirement;
@@ -41,13 +41,13 @@ impl JoinPlan {
         }
     }
 
-    pub(super) fn former_member_warnings(&self) -> Vec<String> {
+    pub(super) fn former_member_warnings(&self) -> Vec<Warning> {
         let warning = |(name, _): &(String, Lane)| {
             format!(
                 "The old data of {name} is moved aside, and stays there after a rollback. Clean up can delete it later."
             )
         };
-        self.former.iter().map(warning).collect()
+        self.former.iter().map(warning).map(Warning::Cost).collect()
     }
 
     pub(super) fn retire_former_members_step(&self) -> Option<Step> {

@@ -12,6 +12,7 @@ use crate::error::PlanError;
 use crate::listen_check;
 use crate::membership::hosts::free_host_if_member_removed;
 use crate::membership::{ClusterMember, PlanningContext};
+use crate::plan::Warning;
 use crate::provision::{self, PeerEndpoint, Survey, SurveyedHost};
 use futures::future::join_all;
 use quorate_domain::MemberId;
@@ -90,11 +91,11 @@ async fn inspect_layouts(
                     request.members.iter_mut().for_each(|member| member.name.clone_from(&returning.record.name));
                 }
                 joining.returning.push(returning);
-                joining.warnings.push(format!(
+                joining.warnings.push(Warning::Cost(format!(
                     "{} also hosts a member of another cluster, so nothing is installed. The new member keeps the \
                      name, URLs, unit, binary and certificates of the old member",
                     host.name
-                ));
+                )));
             }
             Err(reason) => {
                 let message = format!("cannot reuse the unit of {}: {reason}", old.name());
@@ -163,7 +164,9 @@ async fn inspect_layouts(
     joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings()].concat();
     for shared in shared_certificates {
         for new in &joining.new_members {
-            joining.warnings.extend(shared_certificate_warning(&shared, &new.translation, &new.config));
+            joining
+                .warnings
+                .extend(shared_certificate_warning(&shared, &new.translation, &new.config).map(Warning::Risk));
         }
     }
     Ok(joining)
