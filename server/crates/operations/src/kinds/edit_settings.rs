@@ -59,34 +59,24 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
     plan.checks.extend(low_quota.map(|check| LOW_QUOTA.apply(check, params.accept_low_quota)));
     let (target, down, causes_outage) =
         (context.target(), context.down_member_names(), membership::restart_is_an_outage(context, 0));
-    let (mut lanes, mut restarts) = (Vec::new(), Vec::new());
     for member in context.leader_last(|_| true) {
         let member_changes = match &member.config {
             Ok(config) => changes_for_member(&member.name(), config, &params.settings, context.version())?,
             Err(_) => changes.clone(),
         };
-        // A trial start cannot show how `settings.flags` affect the peers, so they are written to one member at a time.
-        let step = if params.settings.flags.is_empty() {
-            membership::settings_lane(member, &member_changes, "write_settings", &params.token).map(|lane| {
-                let location = lane.as_ref().map(|lane| lane.location.clone());
-                lanes.extend(lane);
-                location.map(|location| membership::restart_step(&target, &down, member, location, causes_outage))
-            })
-        } else {
-            let name = ("restart", format!("Write the settings and restart {}", member.name()));
-            membership::settings_actions(member, &member_changes, &params.token).and_then(|files| {
-                files
-                    .map(|(_, files)| membership::write_and_restart_step(context, member, files, name, &params.token))
-                    .transpose()
-            })
-        };
+        let name = ("restart", format!("Write the settings and restart {}", member.name()));
+        let step = membership::settings_actions(member, &member_changes, &params.token).and_then(|files| {
+            files
+                .map(|(_, files)| membership::write_and_restart_step(context, member, files, name, &params.token))
+                .transpose()
+        });
         match step {
             Ok(None) => {}
             Ok(Some(mut step)) => {
                 let settings = member_changes.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
                 let trial = StartChange { settings, binary: None }.guard(&context.record.id, &member.name());
                 step.lanes[0].actions.insert(0, trial);
-                restarts.push(step);
+                plan.steps.push(step);
                 plan.hosts.extend(member.host.as_ref().map(|host| host.id.clone()));
                 plan.checks.push(membership::restart_check(context, member));
             }
@@ -96,15 +86,6 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
             }
         }
     }
-    if params.settings.flags.is_empty() {
-        plan.steps.push(Step::new("write_settings", "Write the settings on every member", lanes));
-        plan.notes.push(
-            "A rollback restores the configuration files. Members that have already restarted keep the new settings \
-             until their next restart."
-                .into(),
-        );
-    }
-    plan.steps.extend(restarts);
     if context.record.members.iter().any(|member| member.layout.is_static_pod()) {
         let arguments: Vec<String> = changes
             .iter()
@@ -203,11 +184,11 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn writes_all_files_then_restarts_members_with_the_leader_last() {
+    fn changes_one_member_at_a_time_with_the_leader_last() {
         let plan = sample_plan();
         assert!(plan.can_start(), "{:?}", plan.checks);
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
-        assert_eq!(keys, ["write_settings", "restart_lab2", "restart_lab3", "restart_lab1", "record", "verify"]);
+        assert_eq!(keys, ["restart_lab2", "restart_lab3", "restart_lab1", "record", "verify"]);
         let written = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
         assert!(written.contains("quota-backend-bytes: 4294967296"), "{written}");
     }
