@@ -435,6 +435,8 @@ async fn soak_renewal_adds_and_removes_a_name_but_keeps_those_of_the_urls() {
     cluster.run("renew_certificates", change("add_names", "lb.example")).await;
     assert!(cluster.exec(0, &script).await.contains("DNS:lb.example"));
     assert!(!failed_checks(&cluster.plan("renew_certificates", change("remove_names", address)).await).is_empty());
+    let (_, refusal) = cluster.env.app.try_plan("renew_certificates", change("remove_names", "lb.exmaple")).await;
+    assert!(refusal.to_string().contains("No certificate has the name lb.exmaple"), "{refusal}");
     cluster.run("renew_certificates", change("remove_names", "lb.example")).await;
     assert!(!cluster.exec(0, &script).await.contains("lb.example"));
 }

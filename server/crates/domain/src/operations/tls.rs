@@ -90,7 +90,7 @@ impl RenewParams {
     }
 }
 
-fn is_same_name(a: &str, b: &str) -> bool {
+pub fn is_same_name(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b) || a.parse::<std::net::IpAddr>().is_ok_and(|address| b.parse() == Ok(address))
 }
 

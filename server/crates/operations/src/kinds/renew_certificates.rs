@@ -18,9 +18,10 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::tls::{
-    DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due, round_to_days,
+    DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due, is_same_name, round_to_days,
 };
 use quorate_domain::pki::{CaSlot, CertificateInfo};
+use std::collections::BTreeSet;
 
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
@@ -41,6 +42,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         return Err(PlanError::field("lifetime_days", format!("Enter 1 to {MAX_LIFETIME_DAYS} days")));
     }
     params.check_names().map_err(|(field, error)| PlanError::field(field, error))?;
+    check_removed_names(survey, params)?;
     let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
     plan.checks.retain(|check| check.is(CheckKind::MembersConfirmed));
@@ -128,6 +130,23 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         plan.warnings.push(Warning::Risk(KUBEADM_CLIENTS_WARNING.into()));
     }
     Ok(plan)
+}
+
+/// A mistyped name would remove nothing, and leave the intended name valid.
+fn check_removed_names(survey: &TlsSurvey, params: &RenewParams) -> Result<(), PlanError> {
+    let pairs = survey.nodes.iter().flat_map(|node| &node.files.pairs);
+    let names = pairs.filter(|pair| pair.sides.contains(&TlsSide::Client)).flat_map(|pair| &pair.info.names);
+    let names: BTreeSet<&str> = names.map(String::as_str).collect();
+    match params.remove_names.iter().find(|removed| !names.iter().any(|name| is_same_name(name, removed))) {
+        Some(unknown) => {
+            let known = Vec::from_iter(names).join(", ");
+            Err(PlanError::field(
+                "remove_names",
+                format!("No certificate has the name {unknown}. The names are {known}"),
+            ))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Whether the member serves clients now, so that a bad certificate would do harm.
