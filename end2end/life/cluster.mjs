@@ -54,6 +54,7 @@ export class Cluster {
       const { state, current, reason } = (await this.api.get(`/operations/${id}`)).summary;
       assert.ok(["running", "waiting", "done"].includes(state), `${kind} is ${state} at "${current}": ${reason}`);
       if (state === "waiting") await this.api.post(`/operations/${id}/proceed`);
+      if (state === "done") assert.equal(reason, "", `${kind} has left a problem`);
       return state === "done";
     }, TICK_MILLIS);
     return { ...plan, id };

@@ -15,6 +15,7 @@ export class Model {
   data = { keys: {}, authentication: false, passwords: {} };
   settings = { quota: 2 ** 31, snapshot_count: undefined };
   dataDir = "/var/lib/etcd";
+  walDir = undefined;
   tls = false;
   recording = false;
   wasRestored = false;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { newPassword, until } from "../lib/console.mjs";
-import { restartWithoutData } from "../lib/data_loss.mjs";
+import { restartWithoutData, stopAndDeleteData } from "../lib/data_loss.mjs";
 import { onHost } from "../lib/lab.mjs";
 import { CONSOLE_USER } from "./client.mjs";
 import { VERSIONS } from "./model.mjs";
@@ -118,6 +118,10 @@ async function relocateMember(life) {
 async function moveData({ cluster, model }) {
   model.moveData("/srv/etcd");
   await cluster.operate("move_data", { data_dir: model.dataDir });
+
+  model.walDir = "/srv/etcd-wal";
+  await cluster.operate("move_data", { wal_dir: model.walDir });
+  if (model.members.length >= 3) await cluster.operate("repair_corruption", { members: [await cluster.memberId(model.members[0])] });
 }
 
 async function reboot({ cluster, model }) {
@@ -176,7 +180,7 @@ async function recover(life) {
   const { cluster, model, pick } = life;
   const survivors = model.members.length > 1 ? [pick(model.members)] : [];
   for (const host of model.members.filter((member) => !survivors.includes(member))) {
-    onHost(host, `systemctl stop etcd && rm -r ${model.dataDir}/member`);
+    onHost(host, stopAndDeleteData(model.dataDir, model.walDir));
   }
 
   const snapshot = pick(restorable(model));
@@ -196,7 +200,7 @@ async function loseData(life) {
   const { cluster, model } = life;
   await takeSnapshot(life);
   const source = model.snapshots.at(-1);
-  restartWithoutData(model.members, cluster.configFile, model.dataDir);
+  restartWithoutData(model.members, cluster.configFile, model.dataDir, model.walDir);
   model.data = { keys: {}, authentication: false, passwords: {} };
 
   const isOffered = ({ finding }) => finding.code === "data_lost" && finding.fix;
