@@ -29,7 +29,7 @@ const COLUMNS: [Column; 6] = [
 
 fn row(operation: &OperationSummary) -> Row {
     let state = operation.state;
-    let mut text = state.label().to_owned();
+    let mut text = operation.state_label().to_owned();
     if state == OperationState::Stuck && !operation.reason.is_empty() {
         text = format!("Paused: {}", operation.reason);
     } else if state.is_active() && !operation.current.is_empty() {
@@ -45,7 +45,7 @@ fn row(operation: &OperationSummary) -> Row {
                 note: OperationKind::parse(&operation.kind)
                     .map_or_else(|| format::humanize(&operation.kind), |kind| kind.label().to_owned()),
             },
-            Cell::Badge { tone: Tone::from(state), text },
+            Cell::Badge { tone: Tone::from(operation), text },
             Cell::Number {
                 value: operation.steps_done.into(),
                 text: format!("{} of {}", operation.steps_done, operation.steps_total),

@@ -50,6 +50,7 @@ mod minimal_hosts;
 mod mirror;
 mod moves;
 mod new_addresses;
+mod outcomes;
 mod packages;
 mod patroni;
 mod playbook_effects;

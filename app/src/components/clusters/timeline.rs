@@ -38,6 +38,7 @@ pub struct TimelineEntry {
 enum EntryStatus {
     Event(ClusterEventKind),
     Operation(OperationState),
+    OperationWithProblem,
     Snapshot(SnapshotState),
 }
 
@@ -62,10 +63,13 @@ impl TimelineEntry {
             id: operation.id.to_string(),
             at: operation.started_at,
             updated_at: operation.updated_at,
-            status: EntryStatus::Operation(operation.state),
+            status: match operation.has_problem() {
+                true => EntryStatus::OperationWithProblem,
+                false => EntryStatus::Operation(operation.state),
+            },
             text: operation.title.clone(),
             href: Some(routes::operation(&operation.id)),
-            detail: format!("{} · {}", operation.state.label(), operation.actor),
+            detail: format!("{} · {}", operation.state_label(), operation.actor),
             planned_by: None,
             folded: Vec::new(),
         }
@@ -102,7 +106,7 @@ impl TimelineEntry {
             EntryStatus::Operation(state) => state.into(),
             EntryStatus::Snapshot(SnapshotState::Taking) => Tone::Busy,
             EntryStatus::Snapshot(SnapshotState::Good) => Tone::Ok,
-            EntryStatus::Snapshot(SnapshotState::Failed) => Tone::Bad,
+            EntryStatus::OperationWithProblem | EntryStatus::Snapshot(SnapshotState::Failed) => Tone::Bad,
         }
     }
 }

@@ -4,8 +4,8 @@ use super::icon::Icon;
 use crate::data::BoxedView;
 use leptos::prelude::*;
 use quorate_domain::clusters::HealthLevel;
-use quorate_domain::operations::OperationState;
 use quorate_domain::operations::plan::Verdict;
+use quorate_domain::operations::{OperationState, OperationSummary};
 
 /// The severity that determines a status's colour and icon. Each variant has a `tone-*` CSS class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +72,12 @@ impl From<OperationState> for Tone {
             OperationState::Done => Self::Ok,
             OperationState::RolledBack | OperationState::FinishedManually => Self::Quiet,
         }
+    }
+}
+
+impl From<&OperationSummary> for Tone {
+    fn from(operation: &OperationSummary) -> Self {
+        if operation.has_problem() { Self::Bad } else { operation.state.into() }
     }
 }
 

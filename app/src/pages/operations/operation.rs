@@ -135,7 +135,8 @@ fn status(run: RwSignal<LiveOperation>) -> AnyView {
         } else {
             String::new()
         };
-        badge(Tone::from(state), format!("{}{step}", state.label()))
+        let (tone, label) = run.with_untracked(|r| (Tone::from(&r.detail.summary), r.detail.summary.state_label()));
+        badge(tone, format!("{label}{step}"))
     };
     view! {
         <div class="run-status">
@@ -195,6 +196,11 @@ fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>) -> Any
                     <p>"The operation is paused until you choose an action. The step's output is below."</p>
                 </Note>
             }.boxed()),
+            OperationState::Done | OperationState::RolledBack if !reason.is_empty() => {
+                let link = cluster.map(|id| link_button(ButtonVariant::Primary, routes::cluster(&id), "View findings"));
+                let title = format!("{}, but the cluster still has a problem", state.label());
+                Some(view! { <Note tone=Tone::Bad title=title role="alert"><p>{reason}</p>{link}</Note> }.boxed())
+            }
             OperationState::RolledBack => {
                 let failure = run.with(|r| r.detail.log.iter().rfind(|entry| entry.kind == LogKind::Failed).cloned());
                 failure.map(|entry| entry.detail).map(|error| view! {

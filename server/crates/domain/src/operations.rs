@@ -12,6 +12,7 @@ pub mod install;
 pub(crate) mod kind;
 pub mod membership;
 pub mod moves;
+pub mod outcome;
 pub mod plan;
 pub mod planned_events;
 pub mod planning;
@@ -21,7 +22,7 @@ pub mod tls;
 pub mod upgrade;
 
 pub use claims::{ClaimHolder, Takeover};
-pub use kind::properties::{Disruption, KindProperties, Outage, Replaces};
+pub use kind::properties::{Disruption, KindProperties, Outage, Outcome, Replaces};
 pub use kind::{OperationKind, OperationParams, ReferencedResources};
 pub use progress::{Progress, available_actions};
 pub use step_progress::{StepProgress, format_thousands};
@@ -315,7 +316,7 @@ pub struct OperationSummary {
     pub steps_total: u32,
     /// Title of the current step.
     pub current: String,
-    /// Why the operation is paused or waiting; otherwise empty.
+    /// Why the operation is paused or waiting, or what is still wrong after it is done or rolled back; otherwise empty.
     pub reason: String,
     /// Whether the result was still valid 30 seconds after completion; null until then.
     #[serde(default)]
@@ -330,6 +331,19 @@ pub struct OperationSummary {
 }
 
 impl OperationSummary {
+    /// Whether the operation has ended, and `reason` says what is still wrong.
+    pub fn has_problem(&self) -> bool {
+        !self.state.is_unfinished() && !self.reason.is_empty()
+    }
+
+    pub fn state_label(&self) -> &'static str {
+        match self.state {
+            OperationState::Done if self.has_problem() => "Done with problems",
+            OperationState::RolledBack if self.has_problem() => "Rolled back with problems",
+            state => state.label(),
+        }
+    }
+
     /// Whether restored or recovered data waits to be opened to clients.
     pub fn waits_to_open(&self) -> bool {
         self.state == OperationState::Waiting

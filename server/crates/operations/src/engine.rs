@@ -29,6 +29,7 @@ use tracing::Instrument;
 
 mod fallback;
 mod lanes;
+mod outcome;
 mod output;
 mod soak;
 #[cfg(test)]
@@ -116,6 +117,9 @@ impl Engine {
         let scopes = scopes.and_then(Result::ok);
         planner.add_patroni_warnings(kind, scopes.as_deref().unwrap_or_default(), &mut plan).await;
         planner.add_patroni_wait(scopes.as_deref(), &mut plan);
+
+        let members = plan.cluster.iter().flat_map(|id| planner.clusters.last_known_members(id));
+        plan.members_before = members.map(|member| (&member).into()).collect();
         Ok(plan)
     }
 
@@ -348,12 +352,12 @@ impl Engine {
         self.log(&row.id, step, LogKind::Started, "").await?;
         let lanes = &plan.steps[step].lanes;
         let span = tracing::info_span!("step", kind = plan.kind, key = plan.steps[step].key);
-        let result = self.run_lanes(row, step, lanes, LaneWork::forward).instrument(span).await;
-        if result.is_ok() && step + 1 == plan.steps.len() {
-            self.refresh_status(row).await;
-        }
+        let result = match self.run_lanes(row, step, lanes, LaneWork::forward).instrument(span).await {
+            Ok(()) if step + 1 == plan.steps.len() => self.check_outcome(row, &plan, false).await,
+            result => result.map(|()| String::new()),
+        };
         let progress = match result {
-            Ok(()) => self.log(&row.id, step, LogKind::Succeeded, "").await?,
+            Ok(problems) => self.log(&row.id, step, LogKind::Succeeded, &problems).await?,
             Err(StepError::Cancelled) => self.log(&row.id, step, LogKind::Cancelled, CANCELLED_DURING_STEP).await?,
             Err(StepError::Failed(reason)) => match self.automatic_rollback(row, &plan, step).await {
                 Some(requested) => self.fail_and_start_rollback(row, step, requested, &reason).await?,
@@ -400,23 +404,15 @@ impl Engine {
         self.log(&row.id, step, LogKind::UndoStarted, "").await?;
         let lanes = &plan.steps[step].lanes;
         let span = tracing::info_span!("rollback", kind = plan.kind, key = plan.steps[step].key);
-        let result = self.run_lanes(row, step, lanes, LaneWork::rollback).instrument(span).await;
-        if result.is_ok() && step == 0 {
-            self.refresh_status(row).await;
-        }
+        let result = match self.run_lanes(row, step, lanes, LaneWork::rollback).instrument(span).await {
+            Ok(()) if step == 0 => self.check_outcome(row, &plan, true).await,
+            result => result.map(|()| String::new()),
+        };
         let progress = match result {
-            Ok(()) => self.log(&row.id, step, LogKind::UndoFinished, "").await?,
+            Ok(problems) => self.log(&row.id, step, LogKind::UndoFinished, &problems).await?,
             Err(error) => self.log(&row.id, step, LogKind::UndoFailed, &error.to_string()).await?,
         };
         Ok(if progress.state.is_active() { PassOutcome::Continue } else { PassOutcome::Idle })
-    }
-
-    /// Refreshes the cluster's status. Called before the last log entry, so that a client that sees the operation end
-    /// also sees its result.
-    async fn refresh_status(&self, row: &OperationRow) {
-        if let Some(cluster) = &row.cluster {
-            self.0.planner.clusters.refresh_status(cluster).await;
-        }
     }
 
     async fn progress(&self, row: &OperationRow) -> Result<Progress, OperationError> {

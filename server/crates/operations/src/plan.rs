@@ -13,6 +13,7 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, Run}
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::outcome::MemberBefore;
 use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
 use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{ClusterId, HostId};
@@ -139,6 +140,9 @@ pub struct Plan {
     /// A failed step starts the rollback instead of pausing the operation. Such a plan has no point of no return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolls_back: bool,
+    /// The members with which the engine compares the outcome.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members_before: Vec<MemberBefore>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,6 +178,7 @@ impl Plan {
             logins: Vec::new(),
             recovered_revision: None,
             rolls_back: false,
+            members_before: Vec::new(),
         }
     }
 

@@ -332,6 +332,7 @@ impl App {
         let detail = self.wait_until_paused_or_ended(operation, deadline).await;
         let output = detail["output"].as_array().map(|l| l[l.len().saturating_sub(15)..].to_vec());
         assert_eq!(detail["summary"]["state"], "done", "{}\n{output:#?}", detail["summary"]["reason"]);
+        assert_eq!(detail["summary"]["reason"], "", "the operation has left a problem");
         detail
     }
 }

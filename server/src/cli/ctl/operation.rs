@@ -53,7 +53,7 @@ impl OperationCommand {
                     [
                         summary.id.to_string(),
                         summary.started_at.to_rfc3339(),
-                        summary.state.label().to_owned(),
+                        summary.state_label().to_owned(),
                         format!("{}/{}", summary.steps_done, summary.steps_total),
                         summary.actor.clone(),
                         summary.title.clone(),
@@ -154,6 +154,9 @@ pub(super) async fn follow(
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     format.show(&summary, &format_summary(&summary))?;
+    if summary.has_problem() {
+        return Err(Failure::error(format!("Operation {id} has ended, but {}", summary.reason)));
+    }
     if summary.state == expected_state {
         return Ok(summary);
     }
@@ -167,7 +170,7 @@ pub(super) async fn follow(
 }
 
 fn format_summary(summary: &OperationSummary) -> String {
-    format!("{} ({}): {}\n{}", summary.title, summary.id, summary.state.label(), summary.reason).trim_end().to_owned()
+    format!("{} ({}): {}\n{}", summary.title, summary.id, summary.state_label(), summary.reason).trim_end().to_owned()
 }
 
 fn format_detail(detail: &OperationDetail) -> String {

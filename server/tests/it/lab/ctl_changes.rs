@@ -14,7 +14,7 @@ use serde_json::{Deserializer, Value, json};
 const INSTALLED_VERSION: &str = "3.5.16";
 const FAIL_START_DROP_IN: &str = "/run/systemd/system/etcd.service.d/refuse.conf";
 
-fn ctl_client(env: &LabEnv) -> Ctl {
+pub(super) fn ctl_client(env: &LabEnv) -> Ctl {
     Ctl { url: env.app.url(""), token: env.app.token().to_owned() }
 }
 

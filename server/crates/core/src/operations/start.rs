@@ -382,6 +382,7 @@ mod tests {
             point_of_no_return: None,
             recovered_revision: None,
             rolls_back: false,
+            members_before: Vec::new(),
             other_clusters: Vec::new(),
             expected_seconds: 1,
             class: OperationClass::Dangerous,

@@ -31,6 +31,9 @@ impl Engine {
 
     /// Returns `None` if the plan has no health check to repeat, or a later operation has interrupted the check.
     async fn stays_healthy(&self, row: &OperationRow, plan: &Plan) -> Option<bool> {
+        if !self.0.store.operation(&row.id).await.ok()??.reason.is_empty() {
+            return Some(false);
+        }
         let (cluster, down) = Self::final_health_check_target(plan)?;
         let task = StepContext {
             operation: row.id.clone(),
@@ -91,13 +94,15 @@ impl Engine {
         detail: &str,
     ) -> Result<(), OperationError> {
         let row = tx.operation(id).await?.ok_or_else(|| OperationError::NotFound(id.clone()))?;
+        let has_failed =
+            progress.state == OperationState::Stuck || !(progress.state.is_unfinished() || row.reason.is_empty());
         let audit = NewAuditEntry {
             at: self.now(),
             actor: row.actor.clone(),
             source: String::new(),
             action: format!("operation.{}", progress.state.as_str()),
             object: row.title.clone(),
-            outcome: if progress.state == OperationState::Stuck { AuditOutcome::Failed } else { AuditOutcome::Ok },
+            outcome: if has_failed { AuditOutcome::Failed } else { AuditOutcome::Ok },
             detail: shorten_to_one_line(&if detail.is_empty() { id.to_string() } else { format!("{id}: {detail}") }),
         };
         tx.insert_audit(&audit).await?;

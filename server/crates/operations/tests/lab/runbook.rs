@@ -37,6 +37,7 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
         point_of_no_return: None,
         recovered_revision: None,
         rolls_back: false,
+        members_before: Vec::new(),
         other_clusters: Vec::new(),
         expected_seconds: 1,
         class: OperationClass::Dangerous,

@@ -81,7 +81,9 @@ impl Tx {
                 .bind(entry.kind.as_str())
                 .bind(entry.detail.as_str());
         self.execute(query, "writing an operation log").await?;
-        let has_reason = matches!(progress.state, OperationState::Stuck | OperationState::Waiting);
+        // The last entry of an operation or a rollback says what is still wrong.
+        let has_reason = matches!(progress.state, OperationState::Stuck | OperationState::Waiting)
+            || (!progress.state.is_unfinished() && matches!(entry.kind, LogKind::Succeeded | LogKind::UndoFinished));
         let reason = if has_reason { entry.detail.as_str() } else { "" };
         self.set_progress(id, progress, reason, (steps_done(progress), current_step(progress)), entry.at).await
     }

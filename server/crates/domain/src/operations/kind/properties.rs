@@ -64,6 +64,19 @@ pub enum Outage {
     Permanent,
 }
 
+/// What must hold when an operation ends. Its rollback must leave working every member that worked before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The kind changes no running member, and its steps verify the keys or files that they write.
+    Steps,
+    /// New members, and those that worked before, are healthy and have their data.
+    Members,
+    /// Like `Members`, and the selected members work even if they did not before.
+    Repaired,
+    /// Like `Members`, and no member has an alarm.
+    Writable,
+}
+
 /// The extent of a kind's claim on a host that has members of several clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {

@@ -1,0 +1,87 @@
+//! Checks the result of every operation and rollback on the cluster, before the last log entry.
+
+use super::Engine;
+use super::lanes::StepError;
+use crate::diagnosis::{InspectedMember, Symptoms};
+use crate::plan::Plan;
+use quorate_domain::ClusterId;
+use quorate_domain::monitoring::diagnosis::pending_settings;
+use quorate_domain::operations::OperationParams;
+use quorate_domain::operations::outcome::{Expectation, Shortfall};
+use quorate_domain::redaction::redact_message;
+use quorate_store::OperationRow;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The steps wait for the members that they start, so this only covers an election or a short lag.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[quorate_macros::boxed_futures]
+impl Engine {
+    /// Returns what is still wrong, or an empty text. Fails instead if a rollback can help, which pauses the operation.
+    pub(super) async fn check_outcome(
+        &self,
+        row: &OperationRow,
+        plan: &Plan,
+        is_rollback: bool,
+    ) -> Result<String, StepError> {
+        let (Some(cluster), Some(params)) = (&row.cluster, plan.params()) else { return Ok(String::new()) };
+        let down = Self::final_health_check_target(plan).map_or(&[][..], |(_, down)| down);
+        let expectation = Expectation { params: &params, is_rollback, before: &plan.members_before, down };
+
+        let shortfalls = self.lasting_shortfalls(cluster, &expectation).await;
+        let changed = match &params {
+            OperationParams::EditSettings(edit) => edit.settings.changes().into_iter().map(|(name, _)| name).collect(),
+            _ => Vec::new(),
+        };
+        if shortfalls.is_empty() && changed.is_empty() {
+            return Ok(String::new());
+        }
+
+        let inspected = match self.0.planner.clusters.cluster(cluster).await {
+            Ok(Some(record)) => self.0.planner.inspect_members(&record, &Symptoms::default()).await,
+            _ => Vec::new(),
+        };
+        let explained = shortfalls.iter().map(|shortfall| with_cause(shortfall, &inspected));
+        let outdated = inspected.iter().filter_map(|member| outdated_settings(member, &changed));
+        let problems = redact_message(&explained.chain(outdated).collect::<Vec<_>>().join("; "));
+
+        let has_rollback = plan.point_of_no_return.is_none()
+            && plan.steps.iter().flat_map(|step| &step.lanes).any(|lane| !lane.undo.is_empty());
+        if !is_rollback && has_rollback && shortfalls.iter().any(|shortfall| shortfall.is_new) {
+            return Err(StepError::Failed(problems));
+        }
+        Ok(problems)
+    }
+
+    /// Also ensures that a client that sees the operation end sees its result in the cluster's status.
+    async fn lasting_shortfalls(&self, cluster: &ClusterId, expectation: &Expectation<'_>) -> Vec<Shortfall> {
+        let (clusters, deadline) = (&self.0.planner.clusters, Instant::now() + SETTLE_TIME);
+        loop {
+            clusters.refresh_status(cluster).await;
+            let shortfalls = expectation.shortfalls(&clusters.last_known_members(cluster));
+            if shortfalls.is_empty() || Instant::now() >= deadline {
+                return shortfalls;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn with_cause(shortfall: &Shortfall, inspected: &[InspectedMember]) -> String {
+    let member = inspected.iter().find(|member| member.record.name == shortfall.member);
+    match member.and_then(|member| member.diagnosis.blockers().next()) {
+        Some(cause) => format!("{}: {}", shortfall.message, cause.evidence),
+        None => shortfall.message.clone(),
+    }
+}
+
+/// Names the `changed` settings whose running value is not the one in the member's files.
+fn outdated_settings(member: &InspectedMember, changed: &[&str]) -> Option<String> {
+    let inspection = &member.diagnosis.input.as_ref()?.inspection;
+    let mut names = pending_settings(inspection.running.as_ref()?, inspection.next.as_ref().ok()?).names;
+    names.retain(|name| changed.contains(&name.as_str()));
+    (!names.is_empty())
+        .then(|| format!("{} runs with another value of {} until it restarts", member.record.name, names.join(", ")))
+}
