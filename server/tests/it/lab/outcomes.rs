@@ -24,9 +24,8 @@ async fn soak_repair_that_leaves_a_member_down_says_so_and_releases_the_cluster(
     assert_contains_all(&text(&summary["reason"]), &[&format!("{name} does not respond")]);
 
     // This kind does not promise to bring the member back.
-    cluster
-        .run("defragment", json!({"cluster": cluster.id, "members": [cluster.member_id(cluster.host(0)).await]}))
-        .await;
+    let follower = cluster.member_id(cluster.host(1 - cluster.leader_index().await)).await;
+    cluster.run("move_leader", json!({"cluster": cluster.id, "member": follower})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
