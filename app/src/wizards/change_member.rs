@@ -33,7 +33,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     }
     let options = match kind {
         OperationKind::RenewCertificates => Some(certificate_form(task, request.clone(), plan)),
-        OperationKind::RemoveMember => Some(patroni_wait_button(task, request.clone(), plan)),
+
         _ if kind.takes_hosts_down() => Some(reboot_options_form(task, request.clone(), plan)),
         _ => None,
     };
@@ -42,20 +42,6 @@ pub(crate) fn ChangeMember() -> AnyView {
     let section = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
     let back = Callback::new(move |()| navigator.go(format!("/{section}/{}", id.get_untracked())));
     review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back, options)
-}
-
-/// Plans a removal again without its wait for Patroni, if it has one.
-fn patroni_wait_button(task: RequestTask, mut request: PlanRequest, plan: RwSignal<Option<PlanView>>) -> AnyView {
-    request.params["skip_patroni_wait"] = json!(true);
-    let skip = Callback::new(move |()| update_plan(task, request.clone(), plan));
-
-    let waits = memo(move || {
-        plan.with(|plan| plan.iter().flat_map(|plan| &plan.checks).any(|check| check.name == "patroni_wait"))
-    });
-    let button = move || {
-        view! { <div class="form-actions plan-options"><Button label="Plan without the wait for Patroni" on_press=skip/></div> }.boxed()
-    };
-    view! { {move || waits.get().then(button)} }.into_any()
 }
 
 /// Plans a certificate renewal again with another lifetime or other names.

@@ -159,17 +159,17 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
 fn acceptance_buttons(plan: RwSignal<PlanView>, task: RequestTask) -> Option<AnyView> {
     let offered = plan.with(|plan| Some(Acceptance::offered(OperationKind::parse(&plan.kind)?, &plan.checks)))?;
     let button = |acceptance: &Acceptance| {
-        let Acceptance { parameter, label, .. } = *acceptance;
+        let acceptance = *acceptance;
         let accept = Callback::new(move |()| {
             let mut request =
                 plan.with_untracked(|plan| PlanRequest { kind: plan.kind.clone(), params: plan.params.clone() });
-            request.params[parameter] = true.into();
+            acceptance.add_to(&mut request.params);
             task.run(move || async move {
                 let _ = plan.try_set(rpc::operations::plan(request).await?);
                 Ok(())
             });
         });
-        view! { <Button label=label busy=task.busy on_press=accept/> }.boxed()
+        view! { <Button label=acceptance.label busy=task.busy on_press=accept/> }.boxed()
     };
     let buttons: Vec<AnyView> = offered.iter().map(button).collect();
     (!buttons.is_empty()).then(|| view! { <div class="form-actions">{buttons}</div> }.boxed())

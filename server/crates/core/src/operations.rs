@@ -28,6 +28,7 @@ use crate::hosts::Hosts;
 use crate::keys::Keys;
 use crate::pki::Pki;
 use authorize::cluster_in_params;
+use quorate_domain::operations::acceptance::{ACCEPT, Acceptance};
 use quorate_operations::{Engine, Planner};
 pub(crate) use redaction::redact;
 pub(crate) use start::{AuthorizedStart, StartedBy, run_detached};
@@ -146,11 +147,13 @@ impl Operations {
         kind: &str,
         params: serde_json::Value,
     ) -> Result<Plan, CoreError> {
+        let accepted =
+            Acceptance::requested(parse_kind(kind)?, &params).map_err(|message| Problem::field(ACCEPT, message))?;
         let params = self.parse_and_authorize_params(permit, kind, &params).await?;
         if params.kind().takes_hosts_down() {
             self.backups.ensure_only_console().await?;
         }
-        let mut plan = self.engine()?.plan(params).await?;
+        let mut plan = self.engine()?.plan_accepting(params, &accepted).await?;
         self.add_takeover_checks(&mut plan).await?;
         if plan.class != permit.class() {
             return Err(CoreError::internal("the permit is for another class of operation"));

@@ -15,6 +15,7 @@ use lanes::StepError;
 use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::operations::acceptance::Acceptance;
 use quorate_domain::operations::{LogKind, OperationParams, OperationState, Progress, StepState};
 use quorate_domain::redaction::redact_message;
 use quorate_domain::{ClusterId, OperationId, SnapshotId};
@@ -106,10 +107,14 @@ impl Engine {
     }
 
     pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
+        self.plan_accepting(params, &[]).await
+    }
+
+    pub async fn plan_accepting(&self, params: OperationParams, accepted: &[Acceptance]) -> Result<Plan, PlanError> {
         let (planner, kind) = (&self.0.planner, params.kind());
         let cluster: Option<ClusterId> = params.to_json()["cluster"].as_str().and_then(|id| id.parse().ok());
         let patroni = async { Ok(OptionFuture::from(cluster.as_ref().map(|id| planner.patroni_scopes(id))).await) };
-        let (mut plan, mut scopes) = tokio::try_join!(open_clients::scope(self.build_plan(params)), patroni)?;
+        let (mut plan, mut scopes) = tokio::try_join!(open_clients::scope(self.build_plan(params, accepted)), patroni)?;
 
         if let Some(id) = plan.cluster.as_ref().filter(|_| plan.cluster != cluster) {
             scopes = Some(planner.patroni_scopes(id).await);
@@ -117,15 +122,18 @@ impl Engine {
         let scopes = scopes.and_then(Result::ok);
         planner.add_patroni_warnings(kind, scopes.as_deref().unwrap_or_default(), &mut plan).await;
         planner.add_patroni_wait(scopes.as_deref(), &mut plan);
+        plan.accept(accepted);
 
         let members = plan.cluster.iter().flat_map(|id| planner.clusters.last_known_members(id));
         plan.members_before = members.map(|member| (&member).into()).collect();
         Ok(plan)
     }
 
-    async fn build_plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
+    async fn build_plan(&self, params: OperationParams, accepted: &[Acceptance]) -> Result<Plan, PlanError> {
         let (planner, kind) = (&self.0.planner, params.kind());
         let mut plan = kinds::plan(planner, params).await?;
+        // Some of the passes below skip a plan that cannot start.
+        plan.accept(accepted);
 
         // These read the steps of the kind, and can fail the plan or add guards to it.
         let draft = plan.clone();

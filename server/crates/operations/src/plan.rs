@@ -13,6 +13,7 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, Run}
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::acceptance::Acceptance;
 use quorate_domain::operations::outcome::MemberBefore;
 use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
 use quorate_domain::operations::{OperationKind, OperationParams};
@@ -202,6 +203,14 @@ impl Plan {
 
     pub fn can_start(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)
+    }
+
+    /// Turns the accepted failures into warnings, and records the acceptances in the parameters.
+    pub(crate) fn accept(&mut self, accepted: &[Acceptance]) {
+        for acceptance in accepted {
+            acceptance.accept(&mut self.checks);
+            acceptance.add_to(&mut self.params);
+        }
     }
 
     /// The indexes of the steps with this role.

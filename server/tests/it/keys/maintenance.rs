@@ -4,7 +4,7 @@ use super::ClusterFixture;
 use crate::support::send_json;
 use quorate_domain::Role;
 use quorate_testkit::etcd::{ETCD_3_5, EtcdCluster};
-use quorate_testkit::json::ReplyExt;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -92,4 +92,30 @@ async fn soak_a_schedule_defragments_only_above_its_thresholds() {
     fixture.wait_until_done(&started).await;
     let after = sizes().await;
     assert!(after.iter().all(|size| *size < 2_000_000), "{after:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_all_kubernetes_objects_needs_an_acceptance() {
+    let fixture = ClusterFixture::new(1).await;
+    fixture.create_key("/registry/pods/default/web", "x").await;
+    let params = |prefix: &str, accept: Value| json!({"cluster": fixture.cluster, "prefix": prefix, "accept": accept});
+    let plan = async |prefix, accept| fixture.admin.plan("delete_keys", params(prefix, accept)).await;
+    assert!(!plan("/registry/pods/", json!([])).await["checks"].to_string().contains("kubernetes_state"));
+
+    let refused = plan("/registry/", json!([])).await;
+    assert_eq!(refused["checks"].find_by("name", "kubernetes_state")["verdict"], "fail");
+    let start = json!({"kind": "delete_keys", "params": refused["params"], "digest": refused["digest"]});
+    assert_eq!(fixture.admin.try_post("/operations", start).await.0, StatusCode::CONFLICT);
+    let request = json!({"kind": "delete_keys", "params": params("/registry/", json!(["keys"]))});
+    fixture.admin.try_post("/plans", request).await.assert_invalid("accept");
+
+    let accepted = plan("/registry/", json!("kubernetes_state")).await;
+    assert_eq!(accepted["checks"].find_by("name", "kubernetes_state")["verdict"], "warn");
+    assert_eq!(accepted["params"]["accept"], json!(["kubernetes_state"]));
+    fixture.admin.run("delete_keys", accepted["params"].clone()).await;
+    assert_eq!(
+        plan("/registry/", json!([])).await["checks"].find_by("name", "keys")["verdict"],
+        "fail",
+        "none is left"
+    );
 }

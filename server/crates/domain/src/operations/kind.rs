@@ -14,6 +14,7 @@ use crate::hosts::ssh_key::RotateSshKeyParams;
 use crate::hosts::task::FinishRemovalParams;
 use crate::ids::{HostId, SnapshotId};
 use crate::keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode, UndoChangesParams};
+use crate::operations::acceptance::ACCEPT;
 use crate::operations::adopt::AdoptParams;
 use crate::operations::cleanup::CleanUpParams;
 use crate::operations::host_maintenance::{MaintainHostParams, RebootHostsParams};
@@ -110,9 +111,13 @@ macro_rules! kinds {
                 match self { $(Self::$kind => Versions::$etcd,)+ }
             }
 
-            /// Deserializes the parameters for this kind.
+            /// Deserializes the parameters for this kind, apart from the [accepted checks](ACCEPT).
             pub fn params(self, json: &Value) -> Result<OperationParams, serde_json::Error> {
-                match self { $(Self::$kind => $params::deserialize(json).map(OperationParams::$kind),)+ }
+                let mut json = json.clone();
+                if let Some(fields) = json.as_object_mut().filter(|_| !self.takes_hosts_down()) {
+                    fields.remove(ACCEPT);
+                }
+                match self { $(Self::$kind => $params::deserialize(&json).map(OperationParams::$kind),)+ }
             }
 
             /// The name of the schema of this kind's parameters.

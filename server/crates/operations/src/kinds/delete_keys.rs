@@ -8,8 +8,9 @@ use crate::membership::load_record;
 use crate::plan::{Plan, Warning};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::DeleteKeysParams;
+use quorate_domain::keys::{DeleteKeysParams, KUBERNETES_PREFIX};
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::acceptance::KUBERNETES_STATE;
 
 const KIND: OperationKind = OperationKind::DeleteKeys;
 
@@ -68,7 +69,12 @@ fn build_plan(
         "Deletes {}. Keys written after revision {revision} are not deleted.",
         bulk::describe_keys(keys, &prefix)
     )));
-    plan.warnings.extend(scan.is_ok_and(|scan| scan.has_kubernetes_keys).then(bulk::kubernetes_warning));
+    if scan.is_ok_and(|scan| scan.has_kubernetes_keys) {
+        plan.warnings.push(bulk::kubernetes_warning());
+        plan.checks.extend(KUBERNETES_PREFIX.as_bytes().starts_with(&prefix.0).then(|| {
+            KUBERNETES_STATE.failure("", "this deletes every object of a Kubernetes cluster", "Choose a longer prefix")
+        }));
+    }
     plan.notes
         .push("The backup is kept with the cluster's key files for 7 days. Import it to restore the keys.".into());
     plan.expected_seconds = bulk::estimated_seconds(keys);

@@ -9,6 +9,7 @@ use crate::steps::ReversibleActions;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{PatroniScope, removal};
 use quorate_domain::operations::OperationParams;
+use quorate_domain::operations::acceptance::PATRONI_WAIT;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Allows for a console restart, which starts the wait again, and makes the wait long enough to be cancelled.
@@ -44,7 +45,7 @@ impl Planner {
         let left = removal::seconds_left(&known, &members, seconds, self.environment.now()).unwrap_or(seconds.into());
         if left > 0 {
             let message = format!("the removal waits up to {left} s, until Patroni has reread the member list");
-            plan.checks.push(Check::new("patroni_wait", "", Verdict::Warn, message, OVERRIDE_ADVICE));
+            plan.checks.push(Check::new(PATRONI_WAIT.check, "", Verdict::Warn, message, OVERRIDE_ADVICE));
             plan.expected_seconds = plan.expected_seconds.saturating_add(u32::try_from(left).unwrap_or(seconds));
         }
 
