@@ -121,7 +121,13 @@ test("who of Patroni uses the cluster is in sight, and what a gap means to it in
     await shotsWideAndNarrow(page, "patroni");
     await openTab(page, "Maintenance");
     await page.getByRole("link", { name: "Rolling restart" }).click();
-    await expect(page.getByText(/^Patroni cluster pg-main waits 2 s for etcd, but writes may stop for 2 s: its primary will be demoted/)).toBeVisible({ timeout: 60_000 });
+    await expect(page.getByText(/^Patroni cluster pg-main waits 2 s for etcd, but writes may stop for 2 s: its primary can be demoted/)).toBeVisible({ timeout: 60_000 });
+
+    await open(page, `/clusters/${cluster.id}/change/uninstall_cluster/all`);
+    await expect(reviewPart(page, "Failed checks")).toContainText("cannot manage its primary db1", { timeout: 60_000 });
+    await page.getByRole("button", { name: "Accept the outage of Patroni" }).click();
+    await expect(reviewPart(page, "Risks")).toContainText("You accepted this", { timeout: 60_000 });
+    await expect(reviewPart(page, "Failed checks")).toHaveCount(0);
   } finally {
     onHost(first, "etcdctl del --prefix /service/");
   }

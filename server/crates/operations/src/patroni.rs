@@ -13,8 +13,9 @@ use futures::FutureExt;
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{self, PatroniNode, PatroniScope};
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Scheme};
-use quorate_domain::operations::OperationKind;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView, Scheme};
+use quorate_domain::operations::acceptance::{NO_GATEWAY, PATRONI_OUTAGE};
+use quorate_domain::operations::{OperationKind, OperationParams};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -73,20 +74,40 @@ impl Planner {
         }
     }
 
+    /// Fails a check if the plan is certain to harm a scope, and warns if it can.
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, scopes: &[PatroniScope], plan: &mut Plan) {
         let Some(cluster) = plan.cluster.as_ref().filter(|_| !scopes.is_empty()) else { return };
         let record = membership::load_record(self, cluster).await;
         let uses_tls =
             kind == OperationKind::EnableTls || record.as_ref().is_ok_and(|record| record.scheme == Scheme::Https);
         let members = record.map(|record| record.members).unwrap_or_default();
-        let outage = kinds::max_write_outage(kind, plan);
+        let (outage, known) = (kinds::max_write_outage(kind, plan), self.clusters.last_known_members(cluster));
 
         if kind.takes_hosts_down() {
             return plan
                 .warnings
                 .extend(patroni::reboot_warnings(scopes, outage, uses_tls).into_iter().map(Warning::Risk));
         }
-        let mut warnings = patroni::outage_warnings(scopes, outage);
+        if let Some(OperationParams::EditSettings(params)) = plan.params()
+            && params.settings.flags.get("enable-grpc-gateway").is_some_and(|value| value == "false")
+        {
+            let message = "Patroni reaches etcd through the gRPC gateway, and demotes its primary without it";
+            plan.checks
+                .extend(scopes.iter().map(|scope| NO_GATEWAY.failure(scope.name(), message, "Keep the gateway on")));
+        }
+
+        // A cluster without quorum can still list a leader key, but Patroni has already noticed that outage.
+        let is_down = !known.is_empty() && !known.iter().any(MemberView::is_healthy);
+        let stops_cluster = PATRONI_OUTAGE.applies_to(kind) && !is_down;
+        let mut at_risk = Vec::new();
+        for scope in scopes {
+            match scope.outage_check(outage).filter(|_| stops_cluster) {
+                Some(check) => plan.checks.push(check),
+                None => at_risk.push(scope.clone()),
+            }
+        }
+
+        let mut warnings = patroni::outage_warnings(&at_risk, outage);
         if warnings.is_empty() && uses_tls && kinds::restarts_members(kind, plan, &members) {
             warnings.extend(patroni::tls_restart_warning(scopes));
         }

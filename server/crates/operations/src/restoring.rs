@@ -9,6 +9,7 @@ mod member_checks;
 pub(crate) mod settings;
 mod steps;
 mod v2;
+mod watchers;
 
 pub(crate) use alarms::{InheritedAlarms, smallest_quota};
 pub(crate) use auth::RestoredAuth;
@@ -192,15 +193,6 @@ fn evaluate_space(needed: u64, free: Option<u64>, location: &str) -> (Verdict, S
     };
     let verdict = if free >= needed { Verdict::Pass } else { Verdict::Fail };
     (verdict, format!("{} MiB free in {location}, {needed_mib} MiB needed", free >> 20))
-}
-
-/// Returns a failed check if the revision bump is disabled and a member is a static pod. Without the bump, the
-/// Kubernetes API server would keep serving stale data from its cache.
-pub(crate) fn kubernetes_bump_check(record: &ClusterRecord, bump: RevisionBump) -> Option<Check> {
-    let fails = bump == RevisionBump::Disabled && record.members.iter().any(|member| member.layout.is_static_pod());
-    fails.then(|| {
-        Check::new("bump", "", Verdict::Fail, "Kubernetes requires a revision bump", "Enable the revision bump")
-    })
 }
 
 /// Patroni gets a warning of its own where it is detected.

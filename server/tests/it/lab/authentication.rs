@@ -3,7 +3,7 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
-use quorate_testkit::json::{ReplyExt, start_request_body};
+use quorate_testkit::json::{ReplyExt, ValueExt, start_request_body};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -44,6 +44,8 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
     let keys =
         [("/service/pg/config", "{}"), ("/service/pg/members/pg1", r#"{"version":"3.0.2"}"#), ("/registry/a", "x")];
     cluster.exec(0, &keys.map(|(key, value)| format!("{etcdctl} put {key} '{value}'")).join(" && ")).await;
+    let without_users = cluster.plan(OPERATION_KIND, cluster.auth_params(true)).await;
+    assert_eq!(without_users["checks"].find_by("name", "patroni_login")["verdict"], "fail");
     let permissions = json!([{"key": "/service/", "access": "readwrite"}, {"key": "/old/", "access": "write"}]);
     cluster.put_auth_resource("etcd-roles/pg", json!({"permissions": permissions})).await;
     cluster.put_auth_resource("etcd-users/patroni", json!({"password": "patroni-password-1", "roles": ["pg"]})).await;
@@ -56,7 +58,11 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
     {
         assert!(checks.contains(expected), "{expected} in {checks}");
     }
-    cluster.run(OPERATION_KIND, cluster.auth_params(true)).await;
+    assert_eq!(
+        ["patroni_login", "kubernetes"].map(|name| plan["checks"].find_by("name", name)["verdict"] == "fail"),
+        [false, true]
+    );
+    cluster.run(OPERATION_KIND, json!({"cluster": cluster.id, "enabled": true, "ignore_client_checks": true})).await;
     cluster.assert_console_can_write("/enabled").await;
     let patroni = "patroni:patroni-password-1";
     assert!(cluster.can_write(patroni, "/service/a").await && cluster.can_write(patroni, "/old/a").await);

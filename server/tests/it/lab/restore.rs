@@ -98,3 +98,32 @@ async fn resumed_restore_waits_for_a_member_that_starts_after_the_console() {
     cluster.env.app.finish_with_action(&operation, "proceed").await;
     cluster.assert_restored().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_plans_that_would_break_patroni_or_kubernetes_need_an_acceptance() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    let failures = async |kind: &str, mut params: Value| {
+        params["cluster"] = json!(cluster.id);
+        let plan = cluster.plan(kind, params).await;
+        let failed = plan["checks"].items().filter(|check| check["verdict"] == "fail");
+        Vec::from_iter(failed.map(|check| text(&check["name"]))).join(" ")
+    };
+    let mut restore = json!({"cluster": cluster.id, "snapshot": snapshot, "bump": {"by": "not"}});
+    assert_eq!(failures("restore_in_place", restore.clone()).await, "");
+
+    let keys =
+        "for key in config initialize leader; do etcdctl put /service/pg/$key {}; done; etcdctl put /registry/a x";
+    cluster.exec(0, keys).await;
+    assert_eq!(failures("restore_in_place", restore.clone()).await, "bump patroni_outage");
+    assert_eq!(failures("uninstall_cluster", json!({})).await, "patroni_outage");
+    assert_eq!(failures("rolling_restart", json!({})).await, "");
+    let no_gateway = json!({"settings": {"flags": {"enable-grpc-gateway": "false"}}});
+    assert_eq!(failures("edit_settings", no_gateway).await, "grpc_gateway");
+
+    cluster.exec(0, r#"etcdctl put /service/pg/config '{"pause": true}'"#).await;
+    assert_eq!(failures("restore_in_place", restore.clone()).await, "bump");
+    restore["accept"] = json!(["bump"]);
+    cluster.run_and_proceed("restore_in_place", restore).await;
+    assert_eq!(cluster.exec(0, "etcdctl get /registry/a").await, "");
+}

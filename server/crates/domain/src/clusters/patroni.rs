@@ -9,6 +9,8 @@ pub mod reboot;
 pub mod removal;
 
 use crate::etcd::version::Version;
+use crate::operations::acceptance::PATRONI_OUTAGE;
+use crate::operations::plan::Check;
 use serde::{Deserialize, Serialize};
 
 /// A PostgreSQL cluster managed by Patroni.
@@ -122,16 +124,38 @@ impl PatroniScope {
         format!("`patronictl {action} {}{group}`", self.scope)
     }
 
-    /// Returns a warning if a write outage of `seconds` would affect this scope.
+    /// Fails if stopping the whole etcd cluster for this long is certain to harm a running scope.
+    pub fn outage_check(&self, outage: WriteOutage) -> Option<Check> {
+        let primary = self.leader.as_ref()?;
+        let (message, advice) = match outage {
+            WriteOutage::Permanent => (
+                format!("Patroni stores its state in this cluster, and cannot manage its primary {primary} without it"),
+                "Stop Patroni, or move it to another etcd cluster first".to_owned(),
+            ),
+            WriteOutage::Seconds(seconds) if seconds < self.retry_timeout || self.paused || self.failsafe_mode => {
+                return None;
+            }
+            WriteOutage::Seconds(_) => (
+                format!(
+                    "after {} s without etcd, Patroni demotes {primary}, and PostgreSQL rejects writes",
+                    self.retry_timeout
+                ),
+                format!("Run {} first", self.command("pause")),
+            ),
+        };
+        Some(PATRONI_OUTAGE.failure(self.name(), message, &advice))
+    }
+
+    /// Returns a warning if a write outage of up to `seconds` can affect this scope.
     pub fn outage_warning(&self, seconds: u32) -> Option<String> {
         let Self { retry_timeout, failsafe_mode, .. } = self;
-        if seconds < *retry_timeout {
+        if seconds < *retry_timeout || self.paused {
             return None;
         }
         let consequence = if *failsafe_mode {
             "its primary keeps running only while it can reach all replicas (failsafe_mode)"
         } else {
-            "its primary will be demoted, and PostgreSQL will reject writes until etcd accepts them again"
+            "its primary can be demoted, and PostgreSQL then rejects writes until etcd accepts them again"
         };
         let (name, pause) = (self.name(), self.command("pause"));
         Some(format!(
@@ -253,5 +277,19 @@ mod tests {
             warning.contains("pg (Citus group 2)") && warning.contains("`patronictl pause pg --group 2`"),
             "{warning}"
         );
+    }
+
+    #[test]
+    fn outage_fails_a_check_only_for_a_primary_that_nothing_protects() {
+        let running = PatroniScope { leader: Some("db1".into()), ..scope(10, false) };
+        let paused = PatroniScope { paused: true, ..running.clone() };
+        let failsafe = PatroniScope { failsafe_mode: true, ..running.clone() };
+        let fails = |outage| {
+            [&running, &paused, &failsafe, &scope(10, false)].map(|scope| scope.outage_check(outage).is_some())
+        };
+        assert_eq!(fails(WriteOutage::Seconds(9)), [false; 4]);
+        assert_eq!(fails(WriteOutage::Seconds(60)), [true, false, false, false]);
+        assert_eq!(fails(WriteOutage::Permanent), [true, true, true, false]);
+        assert_eq!(paused.outage_warning(60), None);
     }
 }

@@ -167,7 +167,7 @@ impl Acceptance {
     /// The acceptances that would change a plan of `kind` with these checks.
     pub fn offered(kind: Kind, checks: &[Check]) -> Vec<Self> {
         let applies =
-            |acceptance: &Self| acceptance.kinds.contains(&kind) && checks.iter().any(|check| acceptance.covers(check));
+            |acceptance: &Self| acceptance.applies_to(kind) && checks.iter().any(|check| acceptance.covers(check));
         let mut offered: Vec<Self> = ALL.iter().copied().filter(applies).collect();
         offered.dedup_by_key(|acceptance| acceptance.label);
         offered
@@ -181,7 +181,7 @@ impl Acceptance {
             Value::Array(names) => names.as_slice(),
             name => std::slice::from_ref(name),
         };
-        let known = ALL.iter().filter(|acceptance| acceptance.parameter == ACCEPT && acceptance.kinds.contains(&kind));
+        let known = ALL.iter().filter(|acceptance| acceptance.parameter == ACCEPT && acceptance.applies_to(kind));
         if names.iter().any(|name| known.clone().all(|acceptance| name != acceptance.check)) {
             return Err(match Vec::from_iter(known.map(|acceptance| acceptance.check)).join(", ") {
                 checks if checks.is_empty() => {
@@ -201,6 +201,10 @@ impl Acceptance {
             value if self.parameter == ACCEPT => *value = Value::Array(vec![self.check.into()]),
             value => *value = true.into(),
         }
+    }
+
+    pub fn applies_to(self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
     }
 
     fn covers(self, check: &Check) -> bool {

@@ -96,7 +96,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
 
     // A database that never had a key stores no revision.
     let recovered_revision = source_revision.or(Some(JsonU64(1)));
-    let plan = Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? };
+    let mut plan = Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? };
+    plan.checks.extend(planner.kubernetes_bump_check(&record, params.bump, "Enable the revision bump").await);
     let v2 = restoring::V2Carry {
         member_hosts: &report.member_hosts,
         snapshot: inputs.snapshot.as_ref().or(report.snapshots.first()),
@@ -219,7 +220,7 @@ fn build_plan(
     checks.extend(
         dispositions.iter().map(|(member, disposition)| checks::member_check(params, report, member, disposition)),
     );
-    checks.extend(restoring::kubernetes_bump_check(record, params.bump));
+
     checks.extend(relocation.checks.iter().cloned());
     // Take the members from the report, which has their new URLs. `record` still has the old URLs.
     let included: Vec<ClusterMemberRecord> = dispositions

@@ -44,8 +44,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
         AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
     let auth = Box::pin(RestoredAuth::for_restore(planner, &record, Some(&live), &member_hosts, &snapshot, choice));
     let auth = auth.await?.with_login(&mut record, &params.token);
-    let plan =
+    let mut plan =
         build_plan(&record, &params, (&snapshot, auth.change.as_ref()), &live, &history, &member_hosts, &unregistered)?;
+    plan.checks.extend(planner.kubernetes_bump_check(&record, params.bump, "Enable the revision bump").await);
     let v2 = restoring::V2Carry {
         member_hosts: &member_hosts,
         snapshot: Some(&snapshot),
@@ -68,7 +69,7 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let mut checks = restoring::snapshot_checks(snapshot);
     checks.push(member_list_check(record, live));
-    checks.extend(restoring::kubernetes_bump_check(record, params.bump));
+
     checks.extend(unregistered.iter().map(|name| unregistered_host_check(name)));
     for member_host in member_hosts {
         checks.extend(host_checks(member_host, snapshot, params.bump));

@@ -16,7 +16,7 @@ use crate::steps::{ReversibleActions, current_and_legacy_paths, restored_revisio
 use crate::survivor;
 use futures::future::join_all;
 use quorate_bolt::MajorMinor;
-use quorate_domain::backups::snapshots::RevertRestoreParams;
+use quorate_domain::backups::snapshots::{RevertRestoreParams, RevisionBump};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::restored_auth::SnapshotAuth;
 use quorate_domain::operations::OperationKind;
@@ -67,8 +67,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> 
     let auth =
         Box::pin(RestoredAuth::for_revert(planner, &record, &live, &member_hosts, snapshot.as_ref(), stored, accepted))
             .await?;
-    build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)
-        .map(|plan| if record.access.is_some() { auth.add_to(plan) } else { plan })
+    let mut plan = build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)?;
+    plan.checks.extend(planner.kubernetes_bump_check(&record, RevisionBump::Disabled, USE_SNAPSHOT_ADVICE).await);
+    Ok(if record.access.is_some() { auth.add_to(plan) } else { plan })
 }
 
 async fn read_pre_restore_state(planner: &Planner, member_host: &MemberHost, restore_token: &str) -> PreRestoreState {

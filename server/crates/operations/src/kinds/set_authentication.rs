@@ -145,14 +145,15 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
             "Move its clients to another user first",
         ));
     }
-    let client_checks = clients.checks(auth, context.version()).into_iter();
+    let uses_tls = target.members.iter().any(|member| member.client_url.starts_with("https:"));
+    let client_checks = clients.checks(auth, context.version(), uses_tls).into_iter();
     plan.checks.extend(client_checks.map(|check| BROKEN_CLIENTS.apply(check, params.ignore_client_checks)));
     plan.warnings.push(Warning::Declared(
         "Every client without credentials loses access as soon as authentication is enabled. Create a user for each \
          client and add it to the client's configuration first."
             .into(),
     ));
-    if target.members.iter().any(|member| member.client_url.starts_with("https:")) {
+    if uses_tls {
         plan.warnings.push(Warning::Risk(format!(
             "etcd's JSON gateway{} then refuses every client certificate that has a Common Name, \
              even with a password. Give its clients a certificate without one first.",

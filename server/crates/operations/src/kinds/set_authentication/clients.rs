@@ -32,9 +32,9 @@ impl DetectedClients {
         Ok(Self { patroni, kubernetes: count > 0 })
     }
 
-    /// The checks for the detected clients. Missing credentials are only a warning, because the console cannot tell
-    /// whether a client already has them.
-    pub fn checks(&self, auth: &EtcdAuth, etcd: Version) -> Vec<Check> {
+    /// The checks for the detected clients. A client fails if no user would give it access. Otherwise it gets a warning,
+    /// because the console cannot tell whether the client has that user's credentials.
+    pub fn checks(&self, auth: &EtcdAuth, etcd: Version, uses_tls: bool) -> Vec<Check> {
         let mut checks = Vec::new();
         for (scope, nodes) in &self.patroni {
             checks.push(patroni_login_check(scope, nodes, auth));
@@ -45,8 +45,10 @@ impl DetectedClients {
                 "Kubernetes stores its state under {KUBERNETES_PREFIX}. kube-apiserver cannot send a password, so it \
                  loses access unless its client certificate names an etcd user"
             );
-            let advice = "Create a user with the role root that is named like the certificate's Common Name";
-            Check::new("kubernetes", "", Verdict::Warn, message, advice)
+            let advice =
+                "Use TLS, and create a user with the role root that is named like the certificate's Common Name";
+            let has_user = uses_tls && !auth.writers(&Key::raw(KUBERNETES_PREFIX)).is_empty();
+            Check::new("kubernetes", "", if has_user { Verdict::Warn } else { Verdict::Fail }, message, advice)
         }));
         checks
     }
@@ -54,10 +56,11 @@ impl DetectedClients {
 
 fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
     let prefix = scope.prefix();
+    let mut users = auth.writers(&Key::raw(&prefix));
+    let verdict = if users.is_empty() && !nodes.is_empty() { Verdict::Fail } else { Verdict::Warn };
     let nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { describe_nodes(nodes) };
     let message =
         format!("{nodes}: without an etcd login, Patroni demotes the primary and PostgreSQL becomes read-only");
-    let mut users = auth.writers(&Key::raw(&prefix));
     users.retain(|user| *user != ROOT);
     let user_advice = if users.is_empty() {
         format!("Create a user with readwrite access to the prefix {prefix}")
@@ -67,7 +70,7 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
     let advice = format!(
         "{user_advice}. Set username and password in the etcd3 section of every node and restart Patroni first"
     );
-    Check::new("patroni_login", scope.name(), Verdict::Warn, message, advice)
+    Check::new("patroni_login", scope.name(), verdict, message, advice)
 }
 
 fn patroni_version_check(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {
