@@ -212,7 +212,7 @@ async function loseData(life) {
 async function revert(life) {
   const { cluster, model } = life;
   const disable_authentication = model.replaced.at(-1)?.data.authentication === false;
-  const operation = await cluster.operate("return_from_restore", { disable_authentication }, { refusals: model.revertRefusals() });
+  const operation = await cluster.operate("return_from_restore", { disable_authentication, accept: ["earlier_users"] }, { refusals: model.revertRefusals() });
   if (!operation) return;
 
   await rememberSafetySnapshot(life, operation, model.capture());

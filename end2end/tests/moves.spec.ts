@@ -5,9 +5,10 @@ import { expect, test } from "./fixtures";
 import { reviewPart } from "./review";
 import { expectOutcome, live, logIn, open, shotsWideAndNarrow } from "./steps";
 
-async function reviewAndStart(page: Page, name: string) {
+async function reviewAndStart(page: Page, name: string, acceptance?: string) {
   await shotsWideAndNarrow(page, name);
   await page.getByRole("button", { name: "Review the plan" }).click();
+  if (acceptance) await page.getByRole("button", { name: acceptance }).click({ timeout: 60_000 });
   await expect(reviewPart(page, "Way back")).toBeVisible({ timeout: 60_000 });
   await shotsWideAndNarrow(page, `${name}-plan`);
   await page.getByLabel("Name", { exact: true }).fill("demo");
@@ -45,7 +46,7 @@ test("a member moves to another host, and then its data to another disk @soak", 
   await page.getByRole("button", { name: "Review the plan" }).click();
   await expect(page.getByText("Select at least one member")).toBeVisible();
   await member.check();
-  await reviewAndStart(page, "move-data");
+  await reviewAndStart(page, "move-data", "Accept a disk without a mount entry");
   await expectOutcome(page.getByText("Done and verified"), 120_000);
 
   await page.getByRole("link", { name: "View cluster" }).click();

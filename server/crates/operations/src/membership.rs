@@ -14,7 +14,7 @@ mod reconfigure;
 pub(crate) mod sample;
 
 pub(crate) use alarms::{agreement_step, all_alarms_match, allow_despite_alarms, warn_about_alarms};
-pub(crate) use clients::client_warnings;
+pub(crate) use clients::{ConnectedClients, connected_clients};
 pub(crate) use conf::{
     endpoints, existing_cluster_settings, initial_cluster, plan_initial_cluster_update, settings_actions, settings_lane,
 };

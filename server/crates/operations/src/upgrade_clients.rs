@@ -11,7 +11,7 @@ use quorate_domain::clusters::patroni::{
     PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login_for_lease_renewal,
 };
 use quorate_domain::etcd::version::Version;
-use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
+use quorate_domain::operations::acceptance::{AUTH_BYPASS, BROKEN_CLIENTS};
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::time::Duration;
 
@@ -54,6 +54,22 @@ pub(crate) async fn patroni_checks(
             )]
         }
     }
+}
+
+/// Fails if the cluster uses authentication, and the target release has new ways around it.
+pub(crate) async fn bypass_check(
+    planner: &Planner,
+    context: &PlanningContext,
+    from: Version,
+    to: Version,
+) -> Option<Check> {
+    let bypasses = to.bypasses_added_to(from);
+    let observed = context.observation.as_ref().ok().filter(|_| !bypasses.is_empty())?;
+    let is_enabled = match planner.leader_client(&context.target(), observed).await {
+        Ok(client) => client.auth_enabled().await.unwrap_or(true),
+        Err(_) => true,
+    };
+    is_enabled.then(|| AUTH_BYPASS.failure(format!("etcd {to}"), bypasses.join(". "), "Choose a later patch release"))
 }
 
 /// `login_required_by` is the first release on the path that requires a login for member lists and lease renewal.

@@ -145,7 +145,8 @@ async fn soak_member_with_a_moved_wal_is_rebuilt_and_the_files_of_others_stay() 
     cluster.exec(1, "systemctl restart etcd").await;
     cluster.wait_healthy(3).await;
     let members = [cluster.member_id(cluster.host(1)).await];
-    let move_to = |field: &str, path: &str| json!({"cluster": cluster.id, "members": members, field: path});
+    let move_to =
+        |field: &str, path: &str| json!({"cluster": cluster.id, "members": members, field: path, "accept": ["mount"]});
     for field in ["data_dir", "wal_dir"] {
         cluster.assert_move_fails(move_to(field, "/mnt/fast/private"), "has other files").await;
     }
@@ -164,7 +165,12 @@ async fn soak_member_with_a_moved_wal_is_rebuilt_and_the_files_of_others_stay() 
 
     cluster.wait_healthy(3).await;
     let rebuilt = [cluster.member_id(cluster.host(1)).await];
-    cluster.run("move_data", json!({"cluster": cluster.id, "members": rebuilt, "wal_dir": "/mnt/fast/next"})).await;
+    cluster
+        .run(
+            "move_data",
+            json!({"cluster": cluster.id, "members": rebuilt, "wal_dir": "/mnt/fast/next", "accept": ["mount"]}),
+        )
+        .await;
     super::cleanup::delete_old_member_data(&cluster.env).await;
     cluster
         .exec(
@@ -184,8 +190,8 @@ async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_
         cluster.exec(host, &format!("{MOUNT_DISK}; {harden}")).await;
     }
     let writer = BackgroundWriter::start(&lab.hosts()[..2]);
-    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"})).await;
-    cluster.run("move_data", json!({"cluster": cluster.id, "wal_dir": "/mnt/fast/wal"})).await;
+    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "accept": ["mount"]})).await;
+    cluster.run("move_data", json!({"cluster": cluster.id, "wal_dir": "/mnt/fast/wal", "accept": ["mount"]})).await;
     writer.assert_members_have_all_writes(&lab.hosts()[..2], VERSION).await;
     drop(writer);
     cluster.exec(0, "ls /mnt/fast/wal/*.wal /srv/disk/etcd/member/snap/db && test ! -e /var/lib/etcd/member").await;
@@ -227,7 +233,7 @@ async fn soak_moved_data_needs_its_disk_and_works_with_a_restore_a_revert_and_a_
 async fn soak_new_cluster_does_not_need_the_disk_of_an_uninstalled_one() {
     let cluster = LabCluster::with_members(1).await;
     cluster.exec(0, MOUNT_DISK).await;
-    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"})).await;
+    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "accept": ["mount"]})).await;
     cluster.run("uninstall_cluster", cluster.params()).await;
     cluster.exec(0, "umount /mnt/fast").await;
 
@@ -244,7 +250,7 @@ async fn soak_running_and_stopped_members_leave_a_full_disk() {
         cluster
             .run(
                 "move_data",
-                json!({"cluster": cluster.id, "members": members, "data_dir": directory, "accept_unsafe_disk": true}),
+                json!({"cluster": cluster.id, "members": members, "data_dir": directory, "accept_unsafe_disk": true, "accept": ["mount"]}),
             )
             .await;
     };
@@ -266,7 +272,8 @@ async fn soak_running_and_stopped_members_leave_a_full_disk() {
 async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes() {
     let cluster = LabCluster::with_members(3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
-    let params = json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "accept_unsafe_disk": true});
+    let params =
+        json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "accept_unsafe_disk": true, "accept": ["mount"]});
     let leader = cluster.leader_index().await;
     for host in (0..3).filter(|host| *host != leader) {
         cluster.exec(host, MOUNT_DISK).await;
@@ -293,7 +300,7 @@ async fn soak_full_disk_pauses_a_data_move_and_the_rollback_keeps_later_writes()
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_destination_is_tested_with_the_user_and_the_sandbox_of_the_unit() {
     let cluster = LabCluster::with_hosts(1, 1).await;
-    let move_to = |path: &str| json!({"cluster": cluster.id, "data_dir": path});
+    let move_to = |path: &str| json!({"cluster": cluster.id, "data_dir": path, "accept": ["mount"]});
     let prepare = "etcdctl put kept yes; install -d -m 700 -o ops /srv/private; mkdir -p /home/data /srv/open/etcd";
     cluster.exec(0, prepare).await;
 
@@ -399,7 +406,7 @@ async fn soak_running_and_crashed_members_leave_a_full_root_disk() {
         cluster.env.lab.fill_disk(cluster.host(host)).await;
         cluster.wait_for_voters(healthy, 3).await;
 
-        let params = json!({"cluster": cluster.id, "members": members, "data_dir": "/mnt/fast/etcd", "accept_unsafe_disk": true});
+        let params = json!({"cluster": cluster.id, "members": members, "data_dir": "/mnt/fast/etcd", "accept_unsafe_disk": true, "accept": ["mount"]});
         cluster.run("move_data", params).await;
         cluster.wait_healthy(3).await;
         assert_eq!(cluster.exec(host, "etcdctl get --consistency=s --print-value-only kept").await, "yes\n");
@@ -409,8 +416,9 @@ async fn soak_running_and_crashed_members_leave_a_full_root_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_member_starts_without_the_disk_that_its_data_has_left() {
     let cluster = LabCluster::with_hosts(1, 1).await;
-    let move_to = |path: &str| json!({"cluster": cluster.id, "data_dir": path});
+    let move_to = |path: &str| json!({"cluster": cluster.id, "data_dir": path, "accept": ["mount"]});
     cluster.exec(0, &format!("etcdctl put kept yes; {MOUNT_DISK}")).await;
+    cluster.assert_move_fails(json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd"}), "/etc/fstab").await;
     cluster.run("move_data", move_to("/mnt/fast/etcd")).await;
     cluster
         .set_directives(0, "WorkingDirectory=/mnt/fast/etcd\nProtectSystem=strict\nReadWritePaths=/mnt/fast/etcd")
@@ -448,7 +456,8 @@ async fn move_twice(layout: &str) {
     cluster.env.etcdctl(0, "put kept yes").await;
     cluster.exec(0, MOUNT_DISK).await;
 
-    let params = json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "wal_dir": "/mnt/fast/wal"});
+    let params =
+        json!({"cluster": cluster.id, "data_dir": "/mnt/fast/etcd", "wal_dir": "/mnt/fast/wal", "accept": ["mount"]});
     cluster.run("move_data", params).await;
     cluster.exec(0, "ls /srv/disk/wal/*.wal /srv/disk/etcd/member/snap/db").await;
 

@@ -58,7 +58,10 @@ async fn soak_restore_with_the_snapshots_users_and_revert_bring_back_every_passw
 
     set_password(&cluster, "quorate", "third").await;
     let after_restore = text(&cluster.take_snapshot().await["id"]);
-    cluster.run("return_from_restore", cluster.params()).await;
+    let checks = cluster.plan("return_from_restore", cluster.params()).await["checks"].clone();
+    let users = checks.find_by("name", "earlier_users");
+    assert!(users["verdict"] == "fail" && text(&users["answer"]).contains("come back: later"), "{users}");
+    cluster.run("return_from_restore", json!({"cluster": cluster.id, "accept": ["earlier_users"]})).await;
     assert!(cluster.can_write("app:second", "/a").await && cluster.can_write("quorate:third", "/a").await);
     assert!(!latest_is(&cluster, &snapshot).await && !latest_is(&cluster, &after_restore).await);
 }

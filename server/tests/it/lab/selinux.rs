@@ -68,7 +68,12 @@ async fn soak_moved_data_has_the_labels_of_its_new_place() {
     let cluster = install("/var/lib/etcd").await;
     cluster.exec(0, "mkdir /srv/disk /data && mount --bind /srv/disk /data && restorecon /data").await;
 
-    cluster.run("move_data", json!({"cluster": cluster.id, "data_dir": "/data/etcd", "wal_dir": "/data/wal"})).await;
+    cluster
+        .run(
+            "move_data",
+            json!({"cluster": cluster.id, "data_dir": "/data/etcd", "wal_dir": "/data/wal", "accept": ["mount"]}),
+        )
+        .await;
     assert_eq!(cluster.exec(0, DENIALS).await, "");
     assert_eq!(
         cluster.exec(0, "restorecon -nvR /data/etcd/member /data/wal /etc/systemd/system/etcd.service.d").await,

@@ -81,6 +81,15 @@ impl Version {
         issues.filter(|text| [DEFRAG_CRASH_ISSUE, DEFRAG_SNAPSHOT_ISSUE].contains(text)).collect()
     }
 
+    /// The ways around authentication that this release has and `running` does not. The console has no such data for 3.4.
+    pub fn bypasses_added_to(self, running: Self) -> Vec<&'static str> {
+        let has = |version: Self, text: &str| version.known_issues().iter().any(|issue| issue.text == text);
+        BYPASS_ISSUES
+            .into_iter()
+            .filter(|text| running >= Self::OLDEST_MANAGED && has(self, text) && !has(running, text))
+            .collect()
+    }
+
     /// The known issues of `--force-new-cluster`.
     pub fn force_new_cluster_issues(self) -> Vec<&'static str> {
         let issues = self.known_issues().into_iter().map(|issue| issue.text);
@@ -251,6 +260,12 @@ const DEFRAG_CRASH_ISSUE: &str = "A crash during defragmentation can cause incon
 const DEFRAG_SNAPSHOT_ISSUE: &str =
     "A member that receives a Raft snapshot during defragmentation can corrupt its data (fixed in 3.5.23 and 3.6.5)";
 
+const BYPASS_ISSUES: [&str; 3] = [
+    "Authentication bypass, CVE-2026-33413 (fixed in 3.5.28 and 3.6.9)",
+    "Authentication bypass, CVE-2026-44283 (fixed in 3.5.30 and 3.6.11)",
+    "A user who may read one key can watch all keys that follow it (fixed in 3.5.33, 3.6.14 and 3.7.1)",
+];
+
 /// A minor version of etcd 3 and its affected patch releases.
 type AffectedPatches = (u16, Range<u16>);
 
@@ -264,10 +279,9 @@ const ISSUES: &[(IssueSeverity, &[AffectedPatches], &str)] = &[
     (IssueSeverity::Avoid, &[(5, 1..20)],
         "A learner's promotion is not saved in the v3 store: upgrade to 3.5.32 or later before upgrading to 3.6 \
          (fixed in 3.5.20)"),
-    (IssueSeverity::Avoid, &[(5, 0..28), (6, 0..9)], "Authentication bypass, CVE-2026-33413 (fixed in 3.5.28 and 3.6.9)"),
-    (IssueSeverity::Avoid, &[(5, 0..30), (6, 0..11)], "Authentication bypass, CVE-2026-44283 (fixed in 3.5.30 and 3.6.11)"),
-    (IssueSeverity::Avoid, &[(5, 0..33), (6, 0..14), (7, 0..1)],
-        "A user who may read one key can watch all keys that follow it (fixed in 3.5.33, 3.6.14 and 3.7.1)"),
+    (IssueSeverity::Avoid, &[(5, 0..28), (6, 0..9)], BYPASS_ISSUES[0]),
+    (IssueSeverity::Avoid, &[(5, 0..30), (6, 0..11)], BYPASS_ISSUES[1]),
+    (IssueSeverity::Avoid, &[(5, 0..33), (6, 0..14), (7, 0..1)], BYPASS_ISSUES[2]),
     (IssueSeverity::Avoid, &[(7, 0..4)],
         "A member can panic at startup on WAL entries that an older release wrote (fixed in 3.7.4)"),
     (IssueSeverity::Note, &[(5, 0..22), (6, 0..1)],
@@ -393,5 +407,13 @@ mod tests {
         let releases = Version::new(3, 7, 0).patch_releases();
         assert_eq!((releases.first(), releases.last()), (Some(&LATEST_RELEASES[3]), Some(&Version::new(3, 7, 0))));
         assert_eq!(Version::new(3, 8, 0).patch_releases(), []);
+    }
+
+    #[test]
+    fn only_a_bypass_that_the_running_release_lacks_is_added() {
+        let added =
+            |from: &str, to: &str| to.parse::<Version>().unwrap().bypasses_added_to(from.parse().unwrap()).len();
+        assert_eq!([added("3.5.36", "3.6.4"), added("3.6.17", "3.5.30"), added("3.5.28", "3.6.4")], [3, 1, 1]);
+        assert_eq!([added("3.5.16", "3.6.4"), added("3.5.36", "3.6.17"), added("3.4.45", "3.5.16")], [0; 3]);
     }
 }

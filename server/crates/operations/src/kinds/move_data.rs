@@ -366,6 +366,7 @@ pub(crate) mod tests {
                     free,
                     mount_point: "/mnt/fast".into(),
                     file_system: file_system.into(),
+                    is_mounted_at_boot: true,
                     ..Disk::default()
                 };
             }

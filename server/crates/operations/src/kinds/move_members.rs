@@ -215,7 +215,7 @@ impl Planner {
         let working = serving.map(ClusterMember::usable_client_url).filter(|url| endpoints.contains(url)).collect();
         let leaving = leaving_members(&context, &params.leaving);
         let clients = match &context.observation {
-            Ok(_) => membership::client_warnings(&context, &leaving).await,
+            Ok(_) => membership::connected_clients(&context, &leaving).await.warnings,
             Err(error) => vec![format!("The clients are unknown: {error}")],
         };
         Ok(Some(MoveStatus { endpoints, working, clients }))

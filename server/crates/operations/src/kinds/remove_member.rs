@@ -23,10 +23,12 @@ pub(super) async fn plan(planner: &Planner, mut params: RemoveMemberParams) -> R
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
     let clients = match context.find_member("member", params.member)? {
-        Some(member) => membership::client_warnings(&context, &[member]).await,
-        None => Vec::new(),
+        Some(member) => membership::connected_clients(&context, &[member]).await,
+        None => membership::ConnectedClients::default(),
     };
-    build_plan(&context, &params, &clients)
+    let mut plan = build_plan(&context, &params, &clients.warnings)?;
+    plan.checks.extend(clients.local_api_servers);
+    Ok(plan)
 }
 
 fn build_plan(context: &PlanningContext, params: &RemoveMemberParams, clients: &[String]) -> Result<Plan, PlanError> {

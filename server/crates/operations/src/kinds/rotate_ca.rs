@@ -11,6 +11,7 @@ use crate::membership;
 use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::steps::{ReversibleActions, files};
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::acceptance::CA_WITHOUT_OVERLAP;
 use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
 use quorate_domain::operations::tls::TlsParams;
 use quorate_domain::pki::CaSlot;
@@ -44,10 +45,10 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
                        the new CA and a new certificate from the Security tab";
         plan.warnings.push(Warning::Cost(warning.into()));
         if !survey.nodes.iter().any(|node| node.has_expired(survey.now)) {
-            let message = "only the console's client certificate has expired, so the cluster may be healthy";
+            let message = "only the console's client certificate has expired, but all members would restart and reject their current clients";
             let advice =
                 "To avoid the outage, first renew the certificates or enter a new one under Actions → Connection";
-            plan.checks.push(Check::new("console_certificate", "", Verdict::Warn, message, advice));
+            plan.checks.push(CA_WITHOUT_OVERLAP.failure("", message, advice));
         }
     } else {
         plan.checks.extend(survey.rolling_restart_checks());

@@ -16,8 +16,10 @@ pub(super) async fn plan(planner: &Planner, mut params: ShrinkParams) -> Result<
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
     let leaving = members_to_remove(&context, &mut params)?;
-    let clients = membership::client_warnings(&context, &leaving).await;
-    build_plan(&context, &params, &leaving, &clients)
+    let clients = membership::connected_clients(&context, &leaving).await;
+    let mut plan = build_plan(&context, &params, &leaving, &clients.warnings)?;
+    plan.checks.extend(clients.local_api_servers);
+    Ok(plan)
 }
 
 fn build_plan(

@@ -50,6 +50,7 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     );
     let mut plan = build_plan(kind, &context, &nodes, (from, &releases), &v2, &params)?;
     plan.checks.extend(patroni);
+    plan.checks.extend(upgrade_clients::bypass_check(planner, &context, from, params.version).await);
     plan.checks.extend(storage_problem.map(|problem| {
         let advice = "The first step takes a snapshot. Fix the storage on the Backups page";
         Check::new("backup_storage", "", Verdict::Fail, problem, advice)

@@ -4,6 +4,8 @@ use super::{ClusterMember, PlanningContext};
 use crate::error::CallError;
 use futures::future::join_all;
 use quorate_domain::names::split_url;
+use quorate_domain::operations::acceptance::STRANDED_CLIENTS;
+use quorate_domain::operations::plan::Check;
 use quorate_domain::plural::pluralize;
 use quorate_remote::Command;
 use std::collections::{BTreeMap, HashSet};
@@ -19,26 +21,52 @@ struct Socket {
     program: String,
 }
 
-pub(crate) async fn client_warnings(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<String> {
+#[derive(Default)]
+pub(crate) struct ConnectedClients {
+    /// Most clients have other endpoints, which the console cannot see.
+    pub warnings: Vec<String>,
+    /// Fails for each member that is the only endpoint of an API server on its host.
+    pub local_api_servers: Vec<Check>,
+    pub are_connected: bool,
+}
+
+pub(crate) async fn connected_clients(context: &PlanningContext, leaving: &[&ClusterMember]) -> ConnectedClients {
     let port_of = |member: &ClusterMember| split_url(&member.member_ref().client_url).map_or(0, |(_, port)| port);
     let ports: Vec<u16> = leaving.iter().map(|member| port_of(member)).collect();
     let reads: Vec<_> = context.members.iter().map(|member| read_sockets(member, &ports)).collect();
     let sockets = join_all(reads).await;
     let everywhere: Vec<&Socket> = sockets.iter().flatten().flatten().collect();
 
-    let mut warnings = Vec::new();
+    let mut connected = ConnectedClients::default();
     for (member, own) in context.members.iter().zip(&sockets) {
         if leaving.iter().any(|other| other.listed.id == member.listed.id) {
             let clients = match own {
                 Ok(own) => describe_clients(own, &everywhere, port_of(member), &quorate_etcd::own_sockets()),
                 Err(error) => format!("unknown ({error})"),
             };
-            warnings.extend(
+            connected.are_connected |= own.is_ok() && !clients.is_empty();
+            connected.local_api_servers.extend(
+                own.as_ref().is_ok_and(|own| has_local_api_server(own, port_of(member))).then(|| {
+                    let message = "kube-apiserver on the member's host uses it through the loopback address";
+                    STRANDED_CLIENTS.failure(
+                        member.name(),
+                        message,
+                        "Stop that API server, or change its --etcd-servers first",
+                    )
+                }),
+            );
+            connected.warnings.extend(
                 (!clients.is_empty()).then(|| format!("Clients currently connected to {}: {clients}", member.name())),
             );
         }
     }
-    warnings
+    connected
+}
+
+fn has_local_api_server(own: &[Socket], port: u16) -> bool {
+    own.iter().any(|Socket { peer, program, .. }| {
+        program == "kube-apiserver" && peer.ip().is_loopback() && peer.port() == port
+    })
 }
 
 async fn read_sockets(member: &ClusterMember, ports: &[u16]) -> Result<Vec<Socket>, CallError> {
@@ -101,5 +129,15 @@ mod tests {
             describe_clients(&own, &[&other[0]], 2379, &["10.0.0.9:403".parse().unwrap()].into()),
             "10.0.0.9 (2 connections), coredns on 127.0.0.1 (1 connection), patroni on 10.0.0.1 (1 connection)"
         );
+    }
+
+    #[test]
+    fn only_an_api_server_on_the_loopback_address_has_no_other_endpoint() {
+        let is_stranded = |peer: &str, program: &str| {
+            let line = format!(r#"0 0 127.0.0.1:3 {peer} users:(("{program}",pid=2,fd=4))"#);
+            has_local_api_server(&Vec::from_iter(parse_socket(&line)), 2379)
+        };
+        assert!(is_stranded("127.0.0.1:2379", "kube-apiserver"));
+        assert!(!is_stranded("10.0.0.2:2379", "kube-apiserver") && !is_stranded("127.0.0.1:2379", "patroni"));
     }
 }

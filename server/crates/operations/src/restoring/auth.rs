@@ -15,7 +15,7 @@ use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::auth::{CONSOLE_USER, EtcdUser};
 use quorate_domain::etcd::restored_auth::{AuthChoice, AuthState, SnapshotAuth, restore_warnings};
-use quorate_domain::operations::acceptance::OPEN_ACCESS;
+use quorate_domain::operations::acceptance::{EARLIER_USERS, OPEN_ACCESS};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{Access, stored_auth};
 
@@ -118,6 +118,10 @@ impl RestoredAuth {
             let message = "authentication is off in the earlier data".to_owned();
             planned.check =
                 (!accepts_disabling).then(|| Check::new(OPEN_ACCESS.check, "", Verdict::Fail, message, advice));
+        } else if current.was_enabled && current.auth().is_some() && planned.warnings.len() > 1 {
+            // All but the first warning name users that differ.
+            let advice = "Restore the snapshot from before the restore instead, which keeps the current users";
+            planned.check = Some(EARLIER_USERS.failure("", planned.warnings.split_off(1).join(" "), advice));
         }
         Ok(planned)
     }

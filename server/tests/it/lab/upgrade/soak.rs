@@ -24,7 +24,9 @@ async fn upgrade_and_downgrade(layout: &str, enable_corrupt_check_script: &str) 
     let metrics = cluster.fetch_from(0, "/metrics").await;
     let feature_gate_line = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
     assert!(feature_gate_line.is_some_and(|line| line.ends_with(" 1")), "{feature_gate_line:?}");
-    cluster.run("downgrade_cluster", cluster.upgrade_params("3.5.16")).await;
+    let mut downgrade = cluster.upgrade_params("3.5.16");
+    downgrade["accept"] = "auth_bypass".into();
+    cluster.run("downgrade_cluster", downgrade).await;
     cluster.assert_version("3.5.16").await;
     cluster
 }

@@ -6,7 +6,7 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::host_maintenance::firewall::{PortAccess, RuleLoss};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::Check;
 use quorate_remote::{Command, Host};
 
 const SCRIPT: &str = concat!(include_str!("units.sh"), include_str!("firewall.sh"));
@@ -50,12 +50,11 @@ impl FirewallReport {
                     let message = format!(
                         "the firewall rules for port {port} are not permanent, so a reboot opens it to everyone"
                     );
-                    Check::new(
-                        "firewall",
+                    RebootRisk::Firewall.check(
+                        accepted,
                         name,
-                        Verdict::Warn,
                         message,
-                        "Save the rules, and enable the firewall at boot",
+                        "Save the rules and enable the firewall at boot",
                     )
                 }
             })

@@ -3,7 +3,7 @@
 use crate::effect::{Action, Condition, Effect, Run};
 use crate::error::CallError;
 use crate::steps::restore::processing_timeout_seconds;
-use quorate_domain::operations::acceptance::UNSAFE_DISK;
+use quorate_domain::operations::acceptance::{NO_BOOT_MOUNT, UNSAFE_DISK};
 use quorate_domain::operations::moves::file_system_risk;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::format_bytes;
@@ -91,7 +91,8 @@ impl Disk {
             free: free.parse().ok()?,
             has_files: files != "0",
             is_shared: foreign != "0",
-            is_mounted_at_boot: at_boot == "yes",
+            // ZFS mounts its datasets without an entry.
+            is_mounted_at_boot: at_boot == "yes" || kind == "zfs",
             file_system: kind.to_owned(),
             mount_point: mount_point.to_owned(),
             old_mount_point: old_mount_point.to_owned(),
@@ -129,9 +130,10 @@ impl Transfer {
                 format!("{root} is on the root file system"),
                 "If it should be on another disk, mount that first",
             )
-        } else if !self.disk.is_mounted_at_boot {
-            let message = format!("neither /etc/fstab nor a mount unit has {mount_point}");
-            (Verdict::Warn, message, "Make sure that a boot mounts it, because etcd does not start without it")
+        } else if !self.disk.is_mounted_at_boot && self.file_system_check(member).is_none() {
+            let message =
+                format!("neither /etc/fstab nor a mount unit has {mount_point}, so etcd would not start after a boot");
+            return NO_BOOT_MOUNT.failure(member, message, "Add the disk to /etc/fstab");
         } else {
             (Verdict::Pass, space, "")
         };

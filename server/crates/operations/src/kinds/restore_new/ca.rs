@@ -4,7 +4,8 @@ use crate::context::Planner;
 use crate::error::PlanError;
 use quorate_domain::backups::snapshots::RestoreNewParams;
 use quorate_domain::clusters::{ClusterRecord, Scheme};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::acceptance::NEW_CA;
+use quorate_domain::operations::plan::Check;
 use quorate_pki::check_dates;
 
 pub(super) enum InheritedCa<'a> {
@@ -44,11 +45,9 @@ impl<'a> InheritedCa<'a> {
 
     pub fn check(&self) -> Option<Check> {
         let Self::Unusable(source, reason) = self else { return None };
-        let message = format!("cannot use the CA of {}: {reason}. The cluster gets a new CA", source.name);
-        let advice = format!(
-            "Issue new certificates to the clients, or first import the CA with its key on the Security tab of {}",
-            source.name
-        );
-        Some(Check::new("new_ca", "", Verdict::Warn, message, advice))
+        let message =
+            format!("cannot use the CA of {}: {reason}. Its clients' certificates would be rejected", source.name);
+        let advice = format!("Import the CA with its key on the Security tab of {}", source.name);
+        Some(NEW_CA.failure("", message, &advice))
     }
 }

@@ -3,12 +3,13 @@
 
 use crate::context::Planner;
 use crate::effect::MemberRef;
-use crate::membership::{ClusterMember, PlanningContext, client_warnings};
+use crate::membership::{ClusterMember, PlanningContext, connected_clients, is_voter};
 use crate::provision::check_client_port;
 use crate::steps::ReversibleActions;
 use futures::future::join_all;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, preflight};
 use quorate_domain::names::split_url;
+use quorate_domain::operations::acceptance::STRANDED_CLIENTS;
 use quorate_domain::operations::membership::UpdateUrlsParams;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{facts, firewall, ports};
@@ -59,7 +60,12 @@ impl UrlPreflight {
         {
             let connection_mode = context.record.reach;
             result.checks.push(check_client_port(connection_mode, host, connection, (address.as_str(), port)).await);
-            result.client_warnings = client_warnings(context, &[member]).await;
+            let clients = connected_clients(context, &[member]).await;
+            if clients.are_connected && is_voter(member) && context.voter_count() == 1 {
+                let message = "clients are connected to the URL that changes, and the cluster has no other endpoint";
+                result.checks.push(STRANDED_CLIENTS.failure(member.name(), message, "Stop the clients first"));
+            }
+            result.client_warnings = clients.warnings;
         }
         match super::certificate::reissue(planner, member, params).await {
             Ok(certificates) => result.certificates = certificates,
