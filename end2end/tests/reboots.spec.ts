@@ -22,6 +22,9 @@ test("a user locks a host, and reboots all hosts after accepting a risk @soak", 
   await expect(page.getByRole("button", { name: "End maintenance" })).toBeVisible({ timeout: 60_000 });
   await expect(page.getByRole("group", { name: "Operation actions" }).getByRole("button")).toHaveText(["End maintenance"]);
   await shotsWideAndNarrow(page, "host-lock");
+  await page.getByRole("button", { name: "End maintenance" }).click();
+  await expect(page.getByText(/requires a reboot for its updates/)).toBeVisible({ timeout: 30_000 });
+  await expect(page.getByRole("button", { name: "End without a reboot" })).toBeVisible();
 
   lab(["kill", host.number]);
   await open(page, `/clusters/${cluster.id}`);

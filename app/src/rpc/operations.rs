@@ -39,4 +39,7 @@ calls! {
 
     /// Applies a user action such as cancel, retry, skip, roll back or finish manually.
     operator fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary;
+
+    /// Ends a host's maintenance, although its updates require a reboot.
+    operator fn proceed_without_reboot(id: OperationId) -> OperationSummary;
 }

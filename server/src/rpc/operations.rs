@@ -53,4 +53,8 @@ impl Calls for RequestContext {
         let actor = self.actor()?;
         Ok(self.console.operations.apply_action(actor, &id, choice).await?)
     }
+
+    async fn proceed_without_reboot(&self, id: OperationId) -> Result<OperationSummary, Problem> {
+        Ok(self.console.operations.proceed_without_reboot(self.actor()?, &id).await?)
+    }
 }

@@ -339,6 +339,19 @@ fn OperationActions(
     let live = LiveStore::get();
     let confirming = RwSignal::new(None::<OperationAction>);
     let open = RwSignal::new(false);
+    let lock = id.clone();
+    let skip_reboot = Callback::new(move |()| {
+        let lock = lock.clone();
+        task.run(move || async move {
+            rpc::operations::proceed_without_reboot(lock).await?;
+            refetch.try_run(());
+            Ok(())
+        });
+    });
+    let pending_reboot = task.field_error("rebooted");
+    let skip_reboot_button = move || {
+        view! { <div class="form-actions"><Button label="End without a reboot" busy=task.busy on_press=skip_reboot/></div> }.boxed()
+    };
     let apply_action = Callback::new(move |action: OperationAction| {
         let id = id.clone();
         open.set(false);
@@ -418,6 +431,7 @@ fn OperationActions(
         </div>
         {move || other_actions()}
         <ProblemBox problem=task.problem/>
+        {move || pending_reboot.with(Option::is_some).then(skip_reboot_button)}
         <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" on_confirm=on_confirm>
             <p>{move || explanation()}</p>
         </ConfirmDialog>

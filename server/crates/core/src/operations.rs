@@ -249,6 +249,21 @@ impl Operations {
         id: &OperationId,
         choice: OperationAction,
     ) -> Result<OperationSummary, CoreError> {
+        self.authorize_and_apply(actor, id, choice, choice == OperationAction::Proceed).await
+    }
+
+    /// Confirms the end of a host's maintenance, although its updates require a reboot.
+    pub async fn proceed_without_reboot(&self, actor: &Actor, id: &OperationId) -> Result<OperationSummary, CoreError> {
+        self.authorize_and_apply(actor, id, OperationAction::Proceed, false).await
+    }
+
+    async fn authorize_and_apply(
+        &self,
+        actor: &Actor,
+        id: &OperationId,
+        choice: OperationAction,
+        needs_reboot_check: bool,
+    ) -> Result<OperationSummary, CoreError> {
         let permission = match self.store.operation(id).await? {
             Some(row) => required_permission(choice, &row, actor),
             None => permission_for(choice),
@@ -285,6 +300,9 @@ impl Operations {
             && OperationKind::parse(&row.kind).is_some_and(OperationKind::takes_hosts_down)
         {
             self.backups.ensure_only_console().await?;
+        }
+        if needs_reboot_check {
+            self.refuse_before_required_reboot(id).await?;
         }
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
         self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &row.title)).await?;

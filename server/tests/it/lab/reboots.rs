@@ -249,6 +249,10 @@ async fn soak_end_waits_for_a_required_reboot_and_for_a_delayed_one() {
     let (ctl, begin) = (cluster.admin_ctl(), "begin --accept outage");
     cluster.host_call(&ctl, 0, begin, 0).await;
     cluster.exec(0, "touch /run/reboot-required").await;
+    let operations = cluster.env.app.get("/operations").await;
+    let proceed = format!("/operations/{}/proceed", text(&operations.find_by("kind", "maintain_host")["id"]));
+    let (status, problem) = cluster.env.app.try_post(&proceed, json!({})).await;
+    assert!(status == 409 && text(&problem["title"]).contains("requires a reboot"), "{problem}");
     let refusal = cluster.host_call(&ctl, 3, "end --timeout 1", 0).await;
     assert_contains_all(&refusal, &["requires a reboot", "--no-reboot"]);
     assert_contains_all(&cluster.host_call(&ctl, 0, "end --no-reboot", 0).await, &["released"]);
