@@ -151,7 +151,10 @@ impl Monitoring {
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.update_restorability(&record);
-        result.has_defrag_schedule = self.store.defrag_schedule(&record.id).await?.is_some();
+        let schedule = self.store.defrag_schedule(&record.id).await?;
+        result.has_defrag_schedule = schedule.is_some();
+        result.defrag_refusal =
+            schedule.and_then(|schedule| schedule.last_run).filter(|run| run.blocked).map(|run| run.skipped);
         let zones = self.clusters.zones(&view).await?;
         result.critical_zones = critical_zones(&view.members, &zones);
         result.zones = zones.into_iter().collect();

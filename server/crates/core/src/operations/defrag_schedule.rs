@@ -120,20 +120,20 @@ impl Operations {
 
             let (settings, now) = (schedule.settings, self.clock.now());
             let decide = |at_work: &AtWork<'_>| decide_defrag_run(&settings, &view, at_work, due, now);
-            let (operation, skipped) = match self.clusters.at_work(&cluster, decide).await? {
+            let (operation, skipped, blocked) = match self.clusters.at_work(&cluster, decide).await? {
                 DefragDecision::Wait => continue,
-                DefragDecision::Skip(reason) => (None, reason),
+                DefragDecision::Skip(reason) => (None, reason, false),
                 DefragDecision::Start(members) => match self.start_defrag(&cluster, members).await {
-                    Ok(operation) => (Some(operation), String::new()),
+                    Ok(operation) => (Some(operation), String::new(), false),
                     Err(error) => {
                         tracing::warn!(cluster = view.name, error = chain(&error), "scheduled defragmentation skipped");
-                        (None, Problem::from(error).title)
+                        (None, Problem::from(error).title, true)
                     }
                 },
             };
             let next_at = calendar::next_occurrence(&settings.cron, &settings.time_zone, now);
             let mut tx = self.store.begin().await?;
-            tx.record_defrag_run(&cluster, due, &DefragRun { at: now, operation, skipped }, next_at).await?;
+            tx.record_defrag_run(&cluster, due, &DefragRun { at: now, operation, skipped, blocked }, next_at).await?;
             tx.commit().await?;
         }
         Ok(())

@@ -74,4 +74,7 @@ pub struct DefragRun {
     pub operation: Option<OperationId>,
     /// Why the run was skipped; otherwise empty.
     pub skipped: String,
+    /// Whether members needed the run, but it could not start, for example because a check failed.
+    #[serde(default)]
+    pub blocked: bool,
 }

@@ -69,6 +69,9 @@ pub struct Inspection {
     /// Whether the cluster has a defragmentation schedule.
     #[serde(default)]
     pub has_defrag_schedule: bool,
+    /// Why the last scheduled defragmentation could not start.
+    #[serde(default)]
+    pub defrag_refusal: Option<String>,
     /// The latest probe of each former member's endpoint.
     pub former_endpoints: Vec<FormerEndpoint>,
 }
@@ -147,7 +150,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(inspection.not_restorable.clone().or_else(|| unmet_needs_finding(inspection)));
         findings.extend(ephemeral_data_finding(&inspection.members_without_volume));
         findings.extend(drift_finding(observed.view, inspection));
-        findings.extend(blocked_defrag_finding(observed.view).filter(|_| inspection.has_defrag_schedule));
+        findings.extend(blocked_defrag_finding(observed.view, inspection).filter(|_| inspection.has_defrag_schedule));
         findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster_finding));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
@@ -312,8 +315,14 @@ fn drift_finding(view: &ClusterView, inspection: &Inspection) -> Option<Finding>
     })
 }
 
-fn blocked_defrag_finding(view: &ClusterView) -> Option<Finding> {
-    let problem = format!("Scheduled defragmentation is skipped. {}.", corruption_risk(view)?);
+fn blocked_defrag_finding(view: &ClusterView, inspection: &Inspection) -> Option<Finding> {
+    let Some(risk) = corruption_risk(view) else {
+        let problem =
+            format!("The last scheduled defragmentation could not start: {}.", inspection.defrag_refusal.as_ref()?);
+        let advice = "Fix the cause, or defragment manually. The next scheduled run checks again.";
+        return Some(Finding::new(Code::DefragBlocked, Severity::Warning, problem).with_advice(advice));
+    };
+    let problem = format!("Scheduled defragmentation is skipped. {risk}.");
     Some(
         Finding::new(Code::DefragBlocked, Severity::Warning, problem)
             .with_advice("Upgrade etcd. Until then, take a snapshot and defragment manually.")

@@ -623,3 +623,15 @@ fn defragmentation_schedule_on_a_release_that_it_can_corrupt_is_reported() {
     assert!(is_blocked("3.5.22", true) && is_blocked("3.6.4", true));
     assert!(!is_blocked("3.5.22", false) && !is_blocked("3.5.23", true));
 }
+
+#[test]
+fn scheduled_defragmentation_that_a_check_has_refused_is_reported() {
+    let mut cluster = SimulatedCluster::new();
+    cluster.status().version = "3.5.23".into();
+    let defrag_refusal = Some("10 MiB free".to_owned());
+    cluster.inspection = Some(Inspection { has_defrag_schedule: true, defrag_refusal, ..Inspection::default() });
+    let findings = cluster.evaluate().findings;
+    assert!(
+        findings.iter().any(|finding| finding.code == Code::DefragBlocked && finding.problem.contains("10 MiB free"))
+    );
+}
