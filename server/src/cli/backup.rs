@@ -177,7 +177,7 @@ impl RestoreArgs {
         }
 
         let (staged, store, _) = self.open_newest(&data_dir, load_key).await?;
-        let outcome = prepare_and_close(store, settings).await?;
+        let (outcome, disabled) = prepare_and_close(store, &staged, settings).await?;
         let (bytes, sha256) = (staged.bytes, staged.sha256.clone());
         let key_to_install = load_key()?;
         let replaced = staged.install(self.key.is_some().then_some(&key_to_install), self.replace, now)?;
@@ -185,7 +185,7 @@ impl RestoreArgs {
         if let Some(previous) = replaced {
             print_line!("The previous database was moved to {}.", previous.display());
         }
-        print_next_steps(&outcome, &data_dir);
+        print_next_steps(&outcome, &disabled, &data_dir);
         Ok(())
     }
 
@@ -208,7 +208,7 @@ impl RestoreArgs {
         let clusters = pluralize(store.clusters().await?.len() as u64, "cluster");
         let hosts = pluralize(store.hosts().await?.len() as u64, "host");
         let users = pluralize(store.users().await?.len() as u64, "user");
-        let outcome = prepare_and_close(store, &settings).await?;
+        let (outcome, _) = prepare_and_close(store, &staged, &settings).await?;
         staged.install(None, false, SystemClock.now())?;
 
         // Keys that were saved before a rotation still open the backups of that time.
@@ -269,14 +269,22 @@ impl RestoreArgs {
     }
 }
 
-async fn prepare_and_close(store: Store, settings: &Settings) -> Result<RestoreReport, StartError> {
+/// Also returns the users that were disabled.
+async fn prepare_and_close(
+    store: Store,
+    staged: &StagedBackup,
+    settings: &Settings,
+) -> Result<(RestoreReport, Vec<String>), StartError> {
     let console = serve::console(store.clone(), settings, Arc::new(SystemClock));
     let outcome = console.prepare_restored_database().await;
+    let disabled = console.disable_outdated_users(&staged.replaced_auth_epochs().await).await;
     store.close().await;
-    outcome?.ok_or_else(|| refused_error("the file is not marked as a console backup; use another backup"))
+    let outcome =
+        outcome?.ok_or_else(|| refused_error("the file is not marked as a console backup; use another backup"))?;
+    Ok((outcome, disabled?))
 }
 
-fn print_next_steps(outcome: &RestoreReport, data_dir: &Path) {
+fn print_next_steps(outcome: &RestoreReport, disabled: &[String], data_dir: &Path) {
     let taken_at = outcome.backup_time.to_utc_text();
     let release = if outcome.release.is_empty() { String::new() } else { format!(" by release {}", outcome.release) };
     print_line!("The backup was taken at {taken_at}{release}. Later changes are not included:");
@@ -290,6 +298,13 @@ fn print_next_steps(outcome: &RestoreReport, data_dir: &Path) {
         print_line!("- Run or discard {} pending on hosts.", pluralize(outcome.host_tasks as u64, "task"));
     }
     print_line!("- Passwords and roles are as of the backup. Revoke again any access that you revoked after it.");
+    if !disabled.is_empty() {
+        print_line!(
+            "- These users were changed or deleted after the backup, and are disabled: {}. Set their passwords and roles \
+ again, then run `quorate user enable NAME`.",
+            disabled.join(", ")
+        );
+    }
     print_line!("- All API tokens are suspended. Review `quorate token list`, then run `quorate token confirm ID...`.");
     print_line!("- All sessions, invitations and one-time links are invalidated. Schedules resume at their next run.");
     print_line!(

@@ -296,3 +296,21 @@ async fn restored_console_rejects_each_token_until_an_admin_confirms_it() {
     admin.call(Method::DELETE, &path(&leaked), Value::Null).await.assert_success();
     assert_eq!(admin.try_post(&format!("{}/confirm", path(&leaked)), json!({})).await.0, 404);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_over_a_readable_database_disables_the_users_that_have_changed_since() {
+    let (offsite, (_dir, mut app)) = (tempfile::tempdir().unwrap(), start_process(&[]).await);
+    for name in ["kept", "demoted", "left"] {
+        app.cli(&["user", "add-service", name, "admin"]).await;
+    }
+    let backup = offsite.path().join("backup.db").display().to_string();
+    app.cli(&["backup", "--to", &backup]).await;
+    app.cli(&["user", "set-role", "demoted", "viewer"]).await;
+    app.cli(&["user", "disable", "left"]).await;
+    app.kill().await;
+
+    assert_contains_all(&app.cli(&["restore", "--replace", "--from", &backup]).await, &["disabled: demoted, left."]);
+    let users = app.cli(&["user", "list"]).await;
+    let disabled = users.lines().filter(|line| line.contains("disabled")).filter_map(|line| line.split('\t').next());
+    assert_eq!(Vec::from_iter(disabled), ["demoted", "left"]);
+}

@@ -8,6 +8,7 @@ use crate::backups::snapshots::{next_drill, next_run};
 use crate::console::Console;
 use crate::error::{CoreError, chain};
 use crate::operations::approvals::void_open_requests;
+use quorate_domain::auth::users::UserState;
 use quorate_domain::backups::console_backup::{ConsoleRestore, ConsoleSchedule};
 use quorate_domain::backups::snapshots::{Schedule, SnapshotOrigin};
 use quorate_domain::operations::{LogKind, Progress};
@@ -97,6 +98,28 @@ impl Console {
         tx.delete_backup_stamp().await?;
         tx.commit().await?;
         Ok(Some(report))
+    }
+
+    /// Disables the restored users that were deleted or changed after the backup, and returns their names. `later` has
+    /// the `auth_epoch` of each user ID in the replaced database. Every change to a user's access increments it.
+    pub async fn disable_outdated_users(&self, later: &BTreeMap<String, i64>) -> Result<Vec<String>, CoreError> {
+        let mut tx = self.store.begin().await?;
+        let mut users = tx.users().await?;
+        // The replaced database can be that of a new installation.
+        let is_same_console = users.iter().any(|user| later.contains_key(user.id.as_str()));
+        users.retain(|user| {
+            is_same_console
+                && user.state != UserState::Disabled
+                && later.get(user.id.as_str()).is_none_or(|epoch| *epoch > user.auth_epoch)
+        });
+
+        for user in &users {
+            tx.set_user_state(&user.id, UserState::Disabled).await?;
+            let draft = AuditDraft::by_console("user.disable", &user.name).detail("changed after the restored backup");
+            draft.write(&mut tx, self.clock.now()).await?;
+        }
+        tx.commit().await?;
+        Ok(users.into_iter().map(|user| user.name).collect())
     }
 
     async fn pause_restored_operation(

@@ -11,6 +11,8 @@ use crate::store::{is_newer_schema, schema_version, single_connection_pool};
 use crate::{MasterKey, Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use sqlx::Row;
+use sqlx::sqlite::SqliteConnectOptions;
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
@@ -88,6 +90,16 @@ impl StagedBackup {
         let result = result.await;
         backup.close().await;
         result
+    }
+
+    /// The `auth_epoch` of each user ID in the database that this backup would replace. Empty if there is no such
+    /// database, or if it cannot be read, which is a common reason for a restore.
+    pub async fn replaced_auth_epochs(&self) -> BTreeMap<String, i64> {
+        let options = SqliteConnectOptions::new().filename(self.data_dir.join(DATABASE_FILE)).read_only(true);
+        let replaced = single_connection_pool(options);
+        let rows = sqlx::query("SELECT id, auth_epoch FROM users").fetch_all(&replaced).await;
+        replaced.close().await;
+        rows.unwrap_or_default().iter().filter_map(|row| Some((row.try_get(0).ok()?, row.try_get(1).ok()?))).collect()
     }
 
     /// Moves the closed database into the data directory, and installs `key` unless the key is stored elsewhere. With
