@@ -14,6 +14,8 @@ const INTRODUCTION: &str = "# Operation reference
 This page lists the `kind` and `params` of `POST /api/v1/plans` and `quorate ctl run`. It is generated from the OpenAPI document; the
 [API](api.md) page has example requests. Required parameters are in bold, and the [types](#types) are defined at the end.
 
+Some kinds also take `accept`, which [accepts a failed check](operations.md#accept-a-failed-check) by name.
+
 Each kind names the role that it needs. Key rules can permit or restrict the kinds that change keys.
 ";
 
