@@ -4,6 +4,7 @@ use super::REBOOT_SOON;
 use crate::lab::cluster::LabCluster;
 use crate::support::assert_contains_all;
 use quorate_testkit::app::text;
+use serde_json::json;
 
 impl LabCluster {
     /// Runs `script` at the host's next boot, before etcd starts.
@@ -36,7 +37,7 @@ async fn soak_reboot_pauses_for_a_one_way_peer_link_and_for_a_lost_client_rule()
     cluster.exec(second, &admit("10.77.0.0/24, 192.0.2.9")).await;
     cluster.at_next_boot(second, &admit("10.77.0.0/24")).await;
 
-    let operation = app.start_operation("reboot_hosts", cluster.params()).await;
+    let operation = app.start_operation("reboot_hosts", json!({"cluster": cluster.id, "accept": ["firewall"]})).await;
     let paused = app.wait_and_assert_state(&operation, "stuck").await;
     assert_eq!(paused["summary"]["steps_done"], 2);
     assert_contains_all(

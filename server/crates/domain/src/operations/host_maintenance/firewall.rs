@@ -151,7 +151,8 @@ impl PortAccess {
     /// Predicts a boot that loads `saved`. Doubtful cases are left to the comparison after the boot.
     pub fn loss_at_boot(mut self, saved: &Self) -> Option<RuleLoss> {
         if !saved.filters {
-            return (self.filters && !self.by_port.is_empty()).then_some(RuleLoss::Opens);
+            let is_restricted = !self.by_port.is_empty() && !self.by_port.contains(&Source::Anyone);
+            return (self.filters && is_restricted).then_some(RuleLoss::Opens);
         }
         if saved.admitted().any(|source| *source == Source::Unknown) {
             return None;

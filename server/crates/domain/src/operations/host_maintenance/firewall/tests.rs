@@ -87,6 +87,7 @@ fn prediction_reports_certain_losses_and_the_comparison_reports_the_rest() {
     }
 
     assert_eq!(access(&nft(CLIENT)).loss_at_boot(&access("")), Some(RuleLoss::Opens));
+    assert_eq!(access(&nft("tcp dport 2379 accept")).loss_at_boot(&access("")), None, "it is already open");
     assert_eq!(access(&nft(CLIENT)).lost_in(&access("")), None);
     assert_eq!(access(DOCKER).loss_at_boot(&access("")), None);
 }
