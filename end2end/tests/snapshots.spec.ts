@@ -126,3 +126,21 @@ test("a snapshot is compared with the live cluster and with another snapshot @sm
     etcdctl(cluster, "del --prefix /compared/");
   }
 });
+
+test("the last snapshot with a folder shows its hold, which an admin can release", async ({ page, console: server, cluster }) => {
+  for (const name of ["a", "b", "c"]) etcdctl(cluster, `put /held/billing/${name} 1`);
+  const before = await takeSnapshot(server.api, cluster.id);
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${cluster.id}/backups`);
+  await live(page);
+
+  etcdctl(cluster, "del --prefix /held/");
+  await takeSnapshot(server.api, cluster.id);
+  const held = page.getByRole("region", { name: "Snapshots", exact: true }).getByRole("row", { name: before.name });
+  await expect(held).toContainText(/held until \d{4}-\d\d-\d\d: last copy of 3 keys in \/held\/billing\//);
+  await shotsWideAndNarrow(page, "snapshot-hold");
+
+  await held.getByRole("button", { name: "Actions…" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Release hold" }).click();
+  await expect(held).not.toContainText("held until");
+});

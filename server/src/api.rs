@@ -167,6 +167,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(snapshots::get_snapshot_bundle))
         .routes(routes!(snapshots::download_snapshot))
         .routes(routes!(snapshots::protect_snapshot))
+        .routes(routes!(snapshots::release_snapshot))
         .routes(routes!(snapshots::set_snapshot_owner))
         .routes(routes!(snapshots::cancel_snapshot))
         .routes(routes!(snapshots::check_snapshot))

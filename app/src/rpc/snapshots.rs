@@ -65,6 +65,9 @@ calls! {
     /// Sets whether a snapshot is protected from deletion.
     admin fn protect_snapshot(id: SnapshotId, protected: bool) -> snapshots::Snapshot;
 
+    /// Ends the hold on a snapshot with the last copy of a folder.
+    admin fn release_snapshot(id: SnapshotId) -> snapshots::Snapshot;
+
     /// Starts verifying a failed snapshot again. An intact snapshot becomes usable.
     admin fn check_snapshot(id: SnapshotId) -> snapshots::Snapshot;
 

@@ -200,6 +200,21 @@ pub async fn protect_snapshot(
     Ok(Json(state.console.backups.protect_snapshot(&permit, &id, protected).await?))
 }
 
+/// Release the retention hold of a snapshot
+///
+/// Retention holds a snapshot for 30 days if it has the last copy of a folder of keys. After the release, the next run
+/// of retention can delete the snapshot.
+#[utoipa::path(post, path = "/api/v1/snapshots/{id}/release", tag = "snapshots", params(("id" = SnapshotId, Path)),
+    responses((status = 200, body = Snapshot)))]
+pub async fn release_snapshot(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<SnapshotId>,
+) -> Result<Json<Snapshot>, ApiProblem> {
+    let permit = state.console.auth.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
+    Ok(Json(state.console.backups.release_snapshot(&permit, &id).await?))
+}
+
 /// Set the cluster of a snapshot
 ///
 /// Requires the admin role in the console. If the snapshot is from a cluster that is not registered, the other snapshots

@@ -93,6 +93,11 @@ impl Calls for RequestContext {
         Ok(self.console.backups.protect_snapshot(&permit, &id, protected).await?)
     }
 
+    async fn release_snapshot(&self, id: SnapshotId) -> Result<snapshots::Snapshot, Problem> {
+        let permit = self.authorize_snapshot::<act::ManageSnapshots>(&id).await?;
+        Ok(self.console.backups.release_snapshot(&permit, &id).await?)
+    }
+
     async fn check_snapshot(&self, id: SnapshotId) -> Result<snapshots::Snapshot, Problem> {
         let permit = self.authorize_snapshot::<act::ManageSnapshots>(&id).await?;
         Ok(self.console.backups.check_snapshot(&permit, &id).await?)

@@ -161,6 +161,7 @@ fn access_table() -> Vec<AccessRule> {
         row("download_snapshot", "GET /snapshots/sn-none/file", Admin),
         row("set_snapshot_owner", "PUT /snapshots/sn-none/owner", Admin).with_body(json!({"cluster": null})),
         row("protect_snapshot", "PUT /snapshots/sn-none/protection", Admin).with_body(json!({"protected": true})),
+        row("release_snapshot", "POST /snapshots/sn-none/release", Admin),
         row("cancel_snapshot", "POST /snapshots/sn-none/cancel", Operator),
         row("check_snapshot", "POST /snapshots/sn-none/check", Admin),
         row("list_schedule_runs", "GET /schedules/runs?cron=0%200%20*%20*%20*&time_zone=UTC", Viewer),

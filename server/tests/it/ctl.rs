@@ -175,6 +175,24 @@ async fn snapshot_save_writes_a_private_verified_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn snapshot_with_the_last_copy_of_a_folder_shows_its_hold_until_it_is_released() {
+    let fixture = Fixture::new().await;
+    let (ctl, client, timeout) = (&fixture.ctl, fixture.etcd.client(0), quorate_testkit::etcd::SETTLE_TIMEOUT);
+    quorate_testkit::etcd::link_etcd_binaries(&fixture.app.data_dir(), quorate_testkit::etcd::VERSION);
+    client.canary_put(b"/apps/billing/url", b"db1", timeout).await.expect("written");
+    let before = ctl.json(0, "snapshot save orders").await;
+    client.canary_delete(b"/apps/billing/url", timeout).await.expect("deleted");
+    fixture.app.clock.advance(1000);
+    ctl.run(0, "snapshot save orders").await;
+
+    let is_held = || async { ctl.run(0, "snapshot list").await.0.contains("last copy of 1 key in /apps/billing/") };
+    until("the first snapshot is held", is_held).await;
+    let release = format!("snapshot release {}", before["name"].expect_str());
+    assert_eq!(ctl.json(0, &release).await["hold"], Value::Null);
+    assert_contains_all(&ctl.run(1, &release).await.1, &["no retention hold"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn support_bundle_is_saved_and_server_options_are_accepted_but_not_listed() {
     let fixture = Fixture::new().await;
     let dir = tempfile::tempdir().unwrap();

@@ -3,8 +3,9 @@
 //! Irreversible actions need confirmation. Actions that the user is not permitted to run are hidden.
 
 use super::drill_host::DrillHostSelect;
+use super::list::hold_text;
 use crate::components::RequestTask;
-use crate::components::display::{Icon, ProblemBox, RowAction};
+use crate::components::display::{Icon, ProblemBox, RowAction, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, ConfirmDialog};
 use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{BoxedView, memo};
@@ -26,6 +27,7 @@ enum SnapshotAction {
     /// Reads the file from backup storage and verifies it again.
     Verify,
     Protect(bool),
+    Release,
     Delete,
     /// The action is unavailable. The item's description gives the reason.
     Unavailable,
@@ -105,6 +107,10 @@ fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
             "Read the file from backup storage again, and mark the snapshot as good if it is intact".into(),
         );
         add("Verify again", description, action_if_readable(SnapshotAction::Verify), Action::ManageSnapshots);
+    }
+    if let Some(hold) = hold_text(snapshot) {
+        let description = format!("Allow retention to delete this snapshot, which is held {hold}");
+        add("Release hold", description, SnapshotAction::Release, Action::ManageSnapshots);
     }
     if snapshot.state != SnapshotState::Taking {
         if snapshot.protected {
@@ -284,6 +290,11 @@ impl SnapshotDialogs {
                     Ok(())
                 });
             }
+            SnapshotAction::Release => self.task.run(move || async move {
+                self.replace_snapshot(rpc::snapshots::release_snapshot(id).await?);
+                self.close_with_toast("Hold released");
+                Ok(())
+            }),
             SnapshotAction::Delete => {
                 self.selected.set(None);
                 self.record_only.set(false);
@@ -310,6 +321,10 @@ impl SnapshotDialogs {
     fn delete_dialog(self) -> AnyView {
         let (open, task) = (dialog_open_signal(self.deleting), RequestTask::new());
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
+        let hold = move || {
+            let reason = self.deleting.with(|s| Some(s.as_ref()?.hold.as_ref()?.reason()))?;
+            Some(text_note(Tone::Risk, format!("This snapshot has the {reason}.")))
+        };
         let delete = task.callback_for_selected(self.deleting, move |deleted| async move {
             rpc::snapshots::delete_snapshot(deleted.id.clone(), self.record_only.get_untracked()).await?;
             let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != deleted.id));
@@ -320,6 +335,7 @@ impl SnapshotDialogs {
         view! {
             <ConfirmDialog open=open title="Delete this snapshot?" confirm_label="Delete" task=task on_confirm=delete>
                 <p><code class="backup-name">{move || name.get()}</code></p>
+                {hold}
                 <p>"The snapshot, its manifest and its configuration files are deleted from backup storage. This \
                  cannot be undone."</p>
                 <CheckBox label="The backup storage is permanently lost: remove the snapshot from the console only" name="forget" value=self.record_only/>

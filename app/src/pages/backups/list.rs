@@ -9,8 +9,9 @@ use crate::data::{BoxedView, memo};
 use crate::live::LiveStore;
 use crate::navigate::Navigator;
 use crate::session::Session;
-use crate::{routes, rpc};
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::{Action, ClusterId, SnapshotId};
@@ -90,6 +91,11 @@ pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     }
 }
 
+/// Such as `until 2027-02-04: last copy of 30 keys in /apps/billing/`.
+pub(super) fn hold_text(snapshot: &Snapshot) -> Option<String> {
+    snapshot.hold.as_ref().map(|hold| format!("until {}: {}", format::date(hold.until), hold.reason()))
+}
+
 fn actions_cell(snapshot: &Snapshot, may_cancel: bool, has_actions: bool, mut shortcuts: Vec<RowAction>) -> Cell {
     let taking = snapshot.state == SnapshotState::Taking;
     let button = if taking && may_cancel {
@@ -107,7 +113,8 @@ fn row(snapshot: &Snapshot, vaults: &[Vault], all_clusters: bool, buttons: Cell)
     let source = (!snapshot.member.is_empty()).then(|| format!("from {}", snapshot.member));
     let protected = snapshot.protected.then(|| "protected".to_owned());
     let discovered = snapshot.discovered.then(|| "discovered".to_owned());
-    let note = source.into_iter().chain(discovered).chain(protected).collect::<Vec<_>>().join(", ");
+    let held = hold_text(snapshot).map(|text| format!("held {text}"));
+    let note = source.into_iter().chain(discovered).chain(protected).chain(held).collect::<Vec<_>>().join(", ");
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
     let size = Cell::bytes(snapshot.bytes.0);
     let mut cells = vec![
@@ -197,6 +204,12 @@ impl SnapshotList {
             task: RequestTask::new(),
         };
         let apply = move |message| match message {
+            // Events omit the name of a held folder, which not every user may see.
+            LiveMessage::Snapshot { snapshot } if snapshot.hold.is_some() => spawn_local(async move {
+                if let Ok(named) = rpc::snapshots::snapshot(snapshot.id.clone()).await {
+                    list.upsert(named);
+                }
+            }),
             LiveMessage::Snapshot { snapshot } => list.upsert(*snapshot),
             LiveMessage::SnapshotGone { snapshot } => {
                 let _ = list.snapshots.try_update(|snapshots| snapshots.retain(|existing| existing.id != snapshot));

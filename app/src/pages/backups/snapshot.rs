@@ -65,6 +65,8 @@ impl SnapshotPageState {
         let id = self.id.get_value();
         let navigator = Navigator::get();
         let apply = move |message| match message {
+            // Events omit the name of a held folder.
+            LiveMessage::Snapshot { snapshot } if snapshot.id == id && snapshot.hold.is_some() => self.reload(),
             LiveMessage::Snapshot { snapshot } if snapshot.id == id => self.update(*snapshot),
             LiveMessage::SnapshotGone { snapshot } if snapshot == id => navigator.go(routes::BACKUPS),
             _ => {}

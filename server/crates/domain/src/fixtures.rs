@@ -50,6 +50,7 @@ pub fn snapshot() -> Snapshot {
         too_new_for: None,
         discarded: false,
         after_loss: false,
+        hold: None,
         discovered: false,
         unavailable: None,
         archived: false,

@@ -1,4 +1,5 @@
-//! Computes the number of live keys and a digest of all of them (`domain::snapshots::ContentSummary`).
+//! Computes the number of live keys and a digest of all of them (`domain::snapshots::ContentSummary`), and counts the
+//! keys without a lease by folder.
 //!
 //! All keys are read at one revision, and the result does not depend on the page size. At most two pages are in memory.
 //! Each request is bounded by a `window`, because etcd counts all keys of the requested range every time.
@@ -9,7 +10,7 @@ use crate::kv::{Pair, Range, RangeEnd, RangeReply};
 use crate::pager::{INITIAL_PAGE_KEYS, PageSize, reduced_limit};
 use crate::window::{Window, next_start};
 use quorate_bolt::Sha256;
-use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::backups::snapshots::{ContentSummary, FolderCounter, FolderCounts};
 use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -23,6 +24,7 @@ const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 
 pub struct ContentAtRevision {
     pub revision: JsonU64,
     pub content: ContentSummary,
+    pub folders: FolderCounts,
 }
 
 /// Hashes all live keys at `revision`, or at the current revision. This uses one core for a few seconds per gigabyte.
@@ -53,10 +55,8 @@ pub async fn hash_content_with_page_size(
         let (added, next_reply) = tokio::join!(hasher.add(reply), read_page(client, next, &mut limit));
         (hasher, reply) = (added?, next_reply?);
     }
-    Ok(ContentAtRevision {
-        revision: JsonU64(u64::try_from(revision).unwrap_or_default()),
-        content: hasher.add(reply).await?.finish(),
-    })
+    let (content, folders) = hasher.add(reply).await?.finish();
+    Ok(ContentAtRevision { revision: JsonU64(u64::try_from(revision).unwrap_or_default()), content, folders })
 }
 
 /// Reads a page of at most `limit` keys. Reduces `limit` and retries if the response is too large.
@@ -74,6 +74,7 @@ async fn read_page(client: &MemberClient, mut range: Range, limit: &mut usize) -
 struct ContentHasher {
     keys: u64,
     hash: Sha256,
+    folders: FolderCounter,
 }
 
 impl ContentHasher {
@@ -91,6 +92,9 @@ impl ContentHasher {
         self.add_bytes(&pair.key);
         self.add_bytes(&pair.value);
         self.hash.update(pair.mod_revision.to_le_bytes());
+        if pair.lease == 0 {
+            self.folders.add(&pair.key);
+        }
     }
 
     fn add_bytes(&mut self, bytes: &[u8]) {
@@ -99,8 +103,8 @@ impl ContentHasher {
         self.hash.update(bytes);
     }
 
-    fn finish(self) -> ContentSummary {
-        ContentSummary { keys: JsonU64(self.keys), digest: hex::encode(self.hash.finalize()) }
+    fn finish(self) -> (ContentSummary, FolderCounts) {
+        (ContentSummary { keys: JsonU64(self.keys), digest: hex::encode(self.hash.finalize()) }, self.folders.finish())
     }
 }
 
@@ -114,7 +118,7 @@ mod tests {
             let (key, value) = (key.as_bytes().to_vec(), value.as_bytes().to_vec());
             hasher.add_pair(&Pair { key, value, mod_revision: *mod_revision, ..Pair::default() });
         }
-        hasher.finish()
+        hasher.finish().0
     }
 
     #[test]

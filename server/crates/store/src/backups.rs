@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod console_backups;
 pub(crate) mod continuous;
 pub(crate) mod drills;
+pub(crate) mod folders;
 mod future_dates;
 mod restores;
 pub(crate) mod schedules;

@@ -29,6 +29,8 @@ pub(super) enum SnapshotCommand {
     },
     /// List snapshots, newest first
     List { cluster: Option<String> },
+    /// Let retention delete a snapshot that it holds as the last copy of a folder of keys
+    Release { snapshot: String },
 }
 
 impl SnapshotCommand {
@@ -36,6 +38,12 @@ impl SnapshotCommand {
         let snapshots = match self {
             Self::Save { cluster, file, decrypt } => {
                 return save(client, format, &cluster, file.as_deref(), decrypt).await;
+            }
+            Self::Release { snapshot } => {
+                let id = find(client, None, &snapshot).await?;
+                let released: Snapshot = client.post(&format!("/snapshots/{id}/release"), &json!({})).await?;
+                format.show(&released, &format!("Released {}", released.name))?;
+                return Ok(());
             }
             Self::List { cluster: Some(name) } => list(client, Some(&names::cluster(client, &name).await?)).await?,
             Self::List { cluster: None } => list(client, None).await?,
@@ -51,6 +59,8 @@ impl SnapshotCommand {
                 SnapshotState::Good => "good",
                 SnapshotState::Failed => "failed",
             };
+            let hold =
+                snapshot.hold.as_ref().map(|hold| format!("until {}: {}", hold.until.to_rfc3339(), hold.reason()));
             [
                 snapshot.name.clone(),
                 snapshot.cluster_name.clone(),
@@ -59,9 +69,11 @@ impl SnapshotCommand {
                 snapshot.revision.map(|revision| revision.to_string()).unwrap_or_default(),
                 format_bytes(snapshot.bytes.0),
                 snapshot.id.to_string(),
+                hold.unwrap_or_default(),
             ]
         });
-        format.show(&snapshots, &table(["NAME", "CLUSTER", "TAKEN", "STATE", "REVISION", "SIZE", "ID"], rows))?;
+        format
+            .show(&snapshots, &table(["NAME", "CLUSTER", "TAKEN", "STATE", "REVISION", "SIZE", "ID", "HOLD"], rows))?;
         Ok(())
     }
 }

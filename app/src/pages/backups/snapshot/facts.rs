@@ -1,6 +1,6 @@
 //! The details and verification panels of a snapshot. Unknown values are shown as unknown.
 
-use super::super::list::origin_cell;
+use super::super::list::{hold_text, origin_cell};
 use crate::components::display::{Cell, Tone, fact_list, text_note};
 use crate::{format, routes};
 use leptos::prelude::*;
@@ -52,6 +52,7 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
         ("Storage", vault),
         ("Encrypted", Cell::Text(encrypted.into())),
         ("Protected", Cell::Text(if snapshot.protected { "yes: cannot be deleted" } else { "no" }.into())),
+        ("Retention hold", hold_text(snapshot).map_or(Cell::Empty, Cell::Text)),
         ("Snapshot ID", Cell::Id(snapshot.id.to_string())),
     ]
 }

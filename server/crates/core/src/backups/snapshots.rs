@@ -10,6 +10,7 @@ mod conversion;
 mod fenced;
 mod files;
 mod health;
+mod holds;
 mod hung_storage;
 mod member;
 mod ownership;
@@ -19,6 +20,7 @@ mod reverify;
 mod revision_samples;
 mod safety;
 mod schedules;
+mod space;
 mod startup_cleanup;
 mod storage_marker;
 mod stream;
@@ -100,11 +102,15 @@ impl Backups {
         limit: u32,
     ) -> Result<Vec<Snapshot>, CoreError> {
         let filter = SnapshotFilter { visibility: permit.actor().rights.visible_clusters(), ..filter.clone() };
-        Ok(self.store.snapshots(&filter, limit.clamp(1, MAX_PAGE_SIZE)).await?)
+        let mut shown = Vec::new();
+        for row in self.store.snapshots(&filter, limit.clamp(1, MAX_PAGE_SIZE)).await? {
+            shown.push(self.shown_to(permit.actor(), row).await?);
+        }
+        Ok(shown)
     }
 
     pub async fn snapshot(&self, permit: &Permit<act::ViewSnapshots>, id: &SnapshotId) -> Result<Snapshot, CoreError> {
-        self.load_permitted_snapshot(permit, id).await
+        self.shown_to(permit.actor(), self.load_permitted_snapshot(permit, id).await?).await
     }
 
     pub async fn backup_health(&self, permit: &Permit<act::ViewSnapshots>) -> Result<BackupHealth, CoreError> {
@@ -137,7 +143,7 @@ impl Backups {
         tx.protect_snapshot(id, protected).await?;
         AuditDraft::by(permit.actor(), action, &row.name).write(&mut tx, self.clock.now()).await?;
         tx.commit().await?;
-        self.publish_snapshot(id).await
+        self.shown_to(permit.actor(), self.publish_snapshot(id).await?).await
     }
 
     /// Deletes a snapshot and its related files. With `record_only`, deletes only the record and leaves any files,

@@ -67,9 +67,14 @@ impl Operations {
             }
         }
 
+        let mut safety_snapshots = self.store.safety_snapshots().await?;
+        for row in &mut safety_snapshots {
+            row.hold = row.active_hold(self.backups.now()).cloned();
+        }
+
         Ok(Records {
             restores,
-            safety_snapshots: self.store.safety_snapshots().await?,
+            safety_snapshots,
             footprints,
             unfinished: unfinished.into_iter().map(|row| (row.id, row.plan_json)).collect(),
             clusters,

@@ -107,6 +107,7 @@ async fn cluster_that_was_emptied_while_the_console_was_down_keeps_its_last_snap
     fixture.accept(Code::DataLost).await.unwrap();
     assert_eq!((fixture.view().await.loss, fixture.losses().await), (None, Vec::new()));
     assert!(fixture.audit_details("cluster.accept_loss").await[0].contains("no longer has its data"));
+    fixture.console.backups.release_snapshot(&fixture.permit().await, &intact.id).await.unwrap();
     assert!(!fixture.run_schedule(1).await[0].after_loss);
 }
 

@@ -27,6 +27,7 @@ mod opened_snapshots;
 mod point_in_time;
 mod snapshot_catalog;
 mod snapshot_failures;
+mod snapshot_holds;
 mod snapshot_ownership;
 mod snapshots;
 mod snapshots_by_schedule;

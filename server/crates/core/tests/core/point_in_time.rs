@@ -137,6 +137,11 @@ impl Fixture {
         self.console.backups.maintain_continuous_backup(&self.id).await.unwrap();
     }
 
+    /// Retention deletes no base snapshot before its keys, and those of a later one, are counted.
+    async fn pitr_wait_for_counts(&self) {
+        self.wait_for_snapshot_rows("all are verified", |rows| rows.iter().all(|row| row.content.is_some())).await;
+    }
+
     async fn pitr_wait_for_finding(&self, code: FindingCode) {
         let permit = self.permit().await;
         until(SETTLE_TIMEOUT, "the finding appears", async || {
@@ -392,6 +397,7 @@ async fn soak_retention_deletes_only_segments_outside_the_restore_window() {
         fixture.pitr_run_maintenance().await;
     }
     assert_eq!(fixture.pitr_windows().await, [(2, 4)]);
+    fixture.pitr_wait_for_counts().await;
     fixture.clock.advance(2 * DAY + HOUR);
     fixture.pitr_run_maintenance().await;
     assert_eq!((fixture.pitr_windows().await, segment_files(&fixture.vault_dir()).len()), (vec![(3, 4)], 1));

@@ -1,9 +1,11 @@
-//! Snapshots, restore drills and backup storage. No type here contains a secret or a key's value. Only
+//! Snapshots, restore drills and backup storage. No type here contains a credential or a key's value. Only
 //! `Snapshot::state` says whether a snapshot is intact.
 
 mod cursor;
 mod destination;
+mod folder_counts;
 mod health;
+mod holds;
 mod opened;
 mod restorable;
 mod restore;
@@ -15,7 +17,9 @@ mod vault;
 
 pub use cursor::SnapshotCursor;
 pub use destination::{StoragePurpose, encrypted_default, rank_destinations};
+pub use folder_counts::{FolderCounter, FolderCounts};
 pub use health::{BackupFacts, BackupHealth};
+pub use holds::{CountedSnapshot, Keep, RetentionHold, SnapshotFolders, kept_snapshots, update_holds};
 pub use opened::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase};
 pub use restore::{
     RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams, RevisionBump,
@@ -244,6 +248,9 @@ pub struct Snapshot {
     pub rejected_by_etcd: bool,
     /// Whether the snapshot is protected from retention and deletion.
     pub protected: bool,
+    /// Set while retention keeps the snapshot because it has the last copy of a folder of keys.
+    #[serde(default)]
+    pub hold: Option<RetentionHold>,
     /// The error, or why the snapshot could not be verified; otherwise empty.
     pub problem: String,
 }

@@ -36,6 +36,7 @@ macro_rules! select {
                  alarms, omits_v2_data, required_keys, discovered, archived, after_loss,
                 (SELECT v.problem FROM vaults v WHERE v.id = snapshots.vault AND v.unavailable) AS unavailable,
                 discarded_by IS NOT NULL AS discarded,
+                (SELECT f.hold FROM snapshot_folders f WHERE f.snapshot = snapshots.id AND snapshots.cluster IS NOT NULL) AS hold,
                 (SELECT coalesce(c.running_version, c.version) FROM clusters c WHERE c.id = snapshots.cluster) AS running,
                 iif(cluster IS NULL, of_cluster, NULL) AS roles_of,
                  encrypted AND (SELECT v.identity IS NULL FROM vaults v WHERE v.id = snapshots.vault) AS locked
@@ -50,6 +51,7 @@ fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
     let state: String = row.cell("state")?;
     let content: Option<String> = row.cell("content")?;
     let alarms: Option<String> = row.cell("alarms")?;
+    let hold: Option<String> = row.cell("hold")?;
     let archived: bool = row.cell("archived")?;
     let snapshot = Snapshot {
         id: row.parsed("id")?,
@@ -81,6 +83,7 @@ fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
         locked: row.cell("locked")?,
         rejected_by_etcd: row.cell("refused")?,
         protected: row.cell("protected")?,
+        hold: hold.map(|text| cells::from_json("hold", &text)).transpose()?,
         problem: row.cell("problem")?,
         discarded: row.cell("discarded")?,
         after_loss: row.cell("after_loss")?,

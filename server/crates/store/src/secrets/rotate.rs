@@ -8,6 +8,7 @@
 //! If an unknown table has a `sealed` column, the rotation fails before it changes anything.
 
 use crate::auth::second_factors;
+use crate::backups::folders;
 use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
 use crate::database::tx::{Query, RowReader};
@@ -145,7 +146,7 @@ macro_rules! table {
     };
 }
 
-const ENCRYPTED_TABLES: [EncryptedTable; 8] = [
+const ENCRYPTED_TABLES: [EncryptedTable; 9] = [
     table!("operation_plans", "operation", |row| Ok((row.cell("operation")?, private_plans::PURPOSE.into()))),
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),
@@ -157,6 +158,7 @@ const ENCRYPTED_TABLES: [EncryptedTable; 8] = [
     table!("cluster_certificates", "cluster, name", |row| {
         Ok((pki::row_id(&row.cell::<String>("cluster")?, &row.cell::<String>("name")?), pki::PURPOSE.into()))
     }),
+    table!("snapshot_folders", "snapshot", |row| Ok((row.cell("snapshot")?, folders::PURPOSE.into()))),
     table!("master_key_check", "id", |_| Ok((KEY_CHECK_CONTEXT.row.into(), KEY_CHECK_CONTEXT.purpose.into()))),
 ];
 

@@ -36,25 +36,65 @@ impl Backups {
         vault: &VaultId,
         bytes: u64,
     ) -> Result<VaultRow, CoreError> {
-        let mut row = self.vault_row(vault).await?;
-        if check_budget(&row.vault, bytes).is_ok()
-            || self.unattended_hold(Work::FreeSpace, Some(cluster)).await?.is_some()
-        {
+        let row = self.vault_row(vault).await?;
+        let Some(budget) = row.vault.budget.filter(|_| check_budget(&row.vault, bytes).is_err()) else {
             return Ok(row);
+        };
+        self.prune_log(cluster, vault, budget.0.saturating_sub(bytes), u64::MAX).await?;
+        self.vault_row(vault).await
+    }
+
+    /// Deletes the cluster's oldest base snapshots and their segments until the storage uses at most `max_used` bytes,
+    /// and the segments at most `max_log`. The newest usable base snapshot and its segments stay.
+    pub(crate) async fn prune_log(
+        &self,
+        cluster: &ClusterId,
+        vault: &VaultId,
+        max_used: u64,
+        max_log: u64,
+    ) -> Result<(), CoreError> {
+        if self.unattended_hold(Work::FreeSpace, Some(cluster)).await?.is_some() {
+            return Ok(());
         }
         let bases = self.bases(cluster).await?;
         for count in (1..bases.len()).filter(|count| bases[*count].usable).collect::<Vec<usize>>() {
-            self.delete_bases(cluster, &bases, count).await?;
-            row = self.vault_row(vault).await?;
-            if check_budget(&row.vault, bytes).is_ok() {
+            let used = self.vault_row(vault).await?.vault.used.0;
+            if used <= max_used && self.store.total_log_bytes(cluster).await? <= max_log {
                 break;
             }
+            self.delete_bases(cluster, &bases, count).await?;
         }
-        Ok(row)
+        Ok(())
+    }
+
+    /// Deletes all segments, unless they may be needed to repair a loss. A new base snapshot starts the next window.
+    pub(crate) async fn discard_log(&self, cluster: &ClusterId, reason: &str) -> Result<(), CoreError> {
+        let timelines = self.store.log_segment_timelines(cluster).await?;
+        if timelines.is_empty()
+            || self.unattended_hold(Work::FreeSpace, Some(cluster)).await?.is_some()
+            || self.has_open_data_loss(cluster).await
+        {
+            return Ok(());
+        }
+
+        let name = self.clusters.load_cluster_record(cluster).await?.name;
+        self.audit.record(AuditDraft::by_console("continuous_backup.discard", &name).detail(reason)).await?;
+        let shared = self.shared(cluster);
+        let _deleting = shared.retention.lock().await;
+        for timeline in timelines {
+            self.delete_segments(cluster, &timeline, u64::MAX).await?;
+        }
+        self.request_base_if_log_end_not_restorable(cluster).await
+    }
+
+    /// Compares the cluster with its record first.
+    pub(crate) async fn has_open_data_loss(&self, cluster: &ClusterId) -> bool {
+        self.intact_until(cluster).await;
+        self.clusters.expected(cluster, |expected| expected.data_loss.is_some())
     }
 
     /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs. The last base
-    /// snapshot from before a loss stays.
+    /// snapshot from before a loss stays with its segments, and a held one without them.
     async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
         let mut expired = bases[..count].to_vec();
         if count > 0 {
@@ -66,12 +106,12 @@ impl Backups {
 
         let shared = self.shared(cluster);
         let _deleting = shared.retention.lock().await;
+        let mut rows = Vec::new();
         for base in &expired {
-            if let Some(row) = self.store.snapshot(&base.id).await?
-                && !row.protected
-                && row.state != SnapshotState::Taking
-                && !self.is_left_to_bucket(&row).await
-            {
+            rows.extend(self.store.snapshot(&base.id).await?);
+        }
+        for row in self.without_kept(cluster, rows).await? {
+            if !row.protected && row.state != SnapshotState::Taking && !self.is_left_to_bucket(&row).await {
                 // A deletion that the storage refuses is audited only once.
                 let mut tx = self.store.begin().await?;
                 let is_first_attempt = !tx.is_deleting_snapshot(&row.id).await?;

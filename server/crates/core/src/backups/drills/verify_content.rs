@@ -110,8 +110,12 @@ impl Backups {
         result: Result<&ContentAtRevision, &TempEtcdFailure>,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
+        let mut changed_holds = Vec::new();
         match result {
-            Ok(at) => tx.set_snapshot_content(&snapshot.id, Some(at.revision), Some(&at.content), "").await?,
+            Ok(at) => {
+                tx.set_snapshot_content(&snapshot.id, Some(at.revision), Some(&at.content), "").await?;
+                changed_holds = self.record_folders(&mut tx, snapshot, &at.folders).await?;
+            }
             Err(TempEtcdFailure { reason, rejected_by_etcd: true, .. }) => {
                 tx.mark_snapshot_rejected_by_etcd(&snapshot.id, &format!("The snapshot cannot be restored: {reason}"))
                     .await?;
@@ -122,6 +126,11 @@ impl Backups {
             }
         }
         tx.commit().await?;
+
+        for id in &changed_holds {
+            // A user may have deleted the snapshot meanwhile.
+            let _ = self.publish_snapshot(id).await;
+        }
         self.publish_and_rewrite_manifest(&snapshot.id).await
     }
 

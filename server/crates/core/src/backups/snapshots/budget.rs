@@ -119,6 +119,7 @@ impl Backups {
             unavailable: None,
             archived: false,
             protected: false,
+            hold: None,
             problem: String::new(),
         })
     }

@@ -23,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a run waits for an available member. This covers a console start, a leader election or a cluster restart.
 const MAX_MEMBER_WAIT_MILLIS: u64 = 10 * 60_000;
 const PREVIEW_RUNS: usize = 3;
+const EXPIRED_DETAIL: &str = "expired under the schedule's retention";
 
 #[quorate_macros::boxed_futures]
 impl Backups {
@@ -310,41 +311,47 @@ impl Backups {
             && self.unattended_hold(Work::Retention, Some(&schedule.cluster)).await?.is_none()
         {
             let interrupted = self.store.partly_deleted_snapshots(id).await?;
-            self.delete_expired_snapshots(&self.expired_snapshots(&schedule, false).await?).await;
-            self.delete_expired_snapshots(&interrupted).await;
+            self.delete_unattended(&self.deletable_snapshots(&schedule, false).await?, EXPIRED_DETAIL).await;
+            self.delete_unattended(&interrupted, EXPIRED_DETAIL).await;
         }
         Ok(())
     }
 
-    /// Frees space for a schedule's next snapshot by deleting expired snapshots. If more space is needed, also deletes
-    /// snapshots that would expire after the next snapshot, but only if that frees enough space.
-    pub(super) async fn free_space_for(&self, id: &ScheduleId, bytes: u64) -> Result<(), CoreError> {
+    /// Frees space for a schedule's next snapshot by deleting expired snapshots. If its storage still uses more than
+    /// `max_used`, also deletes snapshots that would expire after the next snapshot, but only if that frees enough.
+    pub(super) async fn free_space_for(&self, id: &ScheduleId, max_used: u64) -> Result<(), CoreError> {
         let Some(schedule) = self.store.schedule(id).await? else { return Ok(()) };
         if self.unattended_hold(Work::FreeSpace, Some(&schedule.cluster)).await?.is_some() {
             return Ok(());
         }
 
-        self.delete_expired_snapshots(&self.expired_snapshots(&schedule, false).await?).await;
-        let vault = self.vault_row(&schedule.settings.vault).await?.vault;
-        let Some(budget) = vault.budget else { return Ok(()) };
-        let shortfall = vault.used.0.saturating_add(bytes).saturating_sub(budget.0);
-        let mut expiring = self.expired_snapshots(&schedule, true).await?;
-        expiring.retain(|row| row.vault == vault.id);
+        self.delete_unattended(&self.deletable_snapshots(&schedule, false).await?, EXPIRED_DETAIL).await;
+        let shortfall = self.used_above(&schedule.settings.vault, max_used).await?;
+        let mut expiring = self.deletable_snapshots(&schedule, true).await?;
+        expiring.retain(|row| row.vault == schedule.settings.vault);
         let mut freed = 0;
         let last_needed = expiring.iter().position(|row| {
             freed += row.bytes.0;
             freed >= shortfall
         });
         if let Some(last) = last_needed.filter(|_| shortfall > 0) {
-            self.delete_expired_snapshots(&expiring[..=last]).await;
+            self.delete_unattended(&expiring[..=last], EXPIRED_DETAIL).await;
         }
         Ok(())
+    }
+
+    async fn deletable_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
+        self.without_kept(&schedule.cluster, self.expired_snapshots(schedule, including_next).await?).await
     }
 
     /// Returns the good snapshots that exceed a schedule's retention, oldest first. With `including_next`, retention is
     /// evaluated as if the next snapshot existed. The newest snapshot is never returned, nor is the last
     /// one from before a loss.
-    async fn expired_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
+    pub(super) async fn expired_snapshots(
+        &self,
+        schedule: &Schedule,
+        including_next: bool,
+    ) -> Result<Vec<Snapshot>, CoreError> {
         let intact_until = self.intact_until(&schedule.cluster).await;
         let (mut snapshots, now) = (self.store.good_snapshots_by_schedule(&schedule.id).await?, self.clock.now());
         let next = including_next.then(|| RetentionCandidate {
@@ -362,13 +369,12 @@ impl Backups {
         Ok(snapshots)
     }
 
-    async fn delete_expired_snapshots(&self, rows: &[Snapshot]) {
+    pub(super) async fn delete_unattended(&self, rows: &[Snapshot], detail: &str) {
         for row in rows {
             if self.is_left_to_bucket(row).await {
                 continue;
             }
-            let draft =
-                AuditDraft::by_console("snapshot.delete", &row.name).detail("expired under the schedule's retention");
+            let draft = AuditDraft::by_console("snapshot.delete", &row.name).detail(detail);
             // An interrupted deletion was already audited when it started.
             let draft = Some(draft).filter(|_| row.is_good());
             if let Err(error) = self.delete_snapshot_and_files(row, draft).await {

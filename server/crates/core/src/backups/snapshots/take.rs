@@ -145,12 +145,8 @@ impl Backups {
         self.ensure_no_restore_running(&request).await?;
         let members = source_members(&view, request.member.as_deref()).map_err(SnapshotStartError::Unavailable)?;
         let expected = members.first().and_then(|m| m.status.as_ref()).map(|s| s.db_size).unwrap_or_default();
-        if let Some(run) =
-            request.run.as_ref().filter(|_| budget::check_budget(&request.vault.vault, expected.0).is_err())
-        {
-            self.free_space_for(&run.schedule, expected.0).await?;
-            request.vault = self.vault_row(&request.vault.vault.id).await?;
-        }
+        self.free_space(&request, expected.0).await?;
+        request.vault = self.vault_row(&request.vault.vault.id).await?;
         budget::check_budget(&request.vault.vault, expected.0)?;
         let storage = self.open_storage(&request.vault).await?;
         let (at, started_by) = (self.clock.now(), (request.actor.clone(), request.origin.clone()));

@@ -131,6 +131,7 @@ async fn denied_deletion_is_no_maintenance_problem() {
     let fixture = bucket_fixture(&server).await;
     fixture.clock.advance(DAY);
     fixture.pitr_run_maintenance().await;
+    fixture.pitr_wait_for_counts().await;
 
     server.set_deletes(Deletes::Denied);
     fixture.clock.advance(30 * DAY);

@@ -49,6 +49,7 @@ async fn soak_snapshot_build_concurrent_with_retention_is_correct_or_fails_clean
     fixture.pitr_put_and_wait("/a", "4").await;
     fixture.clock.advance(DAY);
     fixture.pitr_run_maintenance().await;
+    fixture.pitr_wait_for_counts().await;
     fixture.clock.advance(3 * DAY + HOUR);
     let (built, ()) = tokio::join!(fixture.pitr_build(3), fixture.pitr_run_maintenance());
     assert_eq!(fixture.pitr_windows().await, [(4, 4)]);

@@ -190,6 +190,19 @@ impl Fixture {
         self.edit_vault(&id, new_vault, Default::default()).await.unwrap();
     }
 
+    /// Waits until the console knows the size that the first member's database has after all writes, and returns it.
+    pub async fn wait_for_database_size(&self) -> u64 {
+        let (client, permit) = (self.etcd.client(0), self.permit().await);
+        // Hashing commits etcd's pending batch.
+        client.call(SETTLE_TIMEOUT, async |etcd| Ok(etcd.maintenance_client().hash().await?)).await.unwrap();
+        until_some(SETTLE_TIMEOUT, "the console knows the size", async || {
+            let size = client.status(SETTLE_TIMEOUT).await.unwrap().status.db_size;
+            let view = self.console.clusters.cluster(&permit).await.unwrap();
+            (view.members[0].status.as_ref()?.db_size == size).then_some(size.0)
+        })
+        .await
+    }
+
     /// Starts a snapshot and returns when the first bytes have arrived from a member.
     pub async fn start_snapshot_transfer(&self) -> Snapshot {
         let permit = self.global_permit::<act::ViewClusters>().await;

@@ -246,6 +246,8 @@ impl Records {
             Some(needed_message(operation))
         } else if snapshot.protected {
             Some("The snapshot is protected.".to_owned())
+        } else if let Some(hold) = &snapshot.hold {
+            Some(format!("The snapshot has the {}. Release its hold first.", hold.reason()))
         } else if self.newest_backups.contains(&snapshot.id) {
             Some(format!("This is the newest backup of {}. Take a snapshot first.", snapshot.cluster_name))
         } else {
