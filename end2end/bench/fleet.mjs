@@ -2,13 +2,13 @@
 // the console works as for as many members. What it takes when nobody looks, how fast the page of all clusters comes with every browser's
 // stream open, and that nothing piles up when all members fall silent. A second console then shows how it scales to a large fleet.
 
-import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync } from "node:fs";
 import { Agent, get, request } from "node:http";
 import { tmpdir } from "node:os";
 import { alertDelivery } from "../lib/alerts.mjs";
 import { median, quantile, report } from "../lib/bench.mjs";
 import { Api, addUser, createToken, newPassword, sessionCookie, startConsole, until } from "../lib/console.mjs";
-import { benchTools, startEtcd } from "../lib/etcd.mjs";
+import { benchTools, etcdBinaries, startEtcd } from "../lib/etcd.mjs";
 
 const CLUSTERS = Number(process.env.CLUSTERS ?? 200), BROWSERS = Number(process.env.BROWSERS ?? 50), MEMBERS = 3;
 /** The size of the large fleet, and the browsers that have it open. */
@@ -201,12 +201,23 @@ const etcd = await startEtcd({ size: MEMBERS, flags: ["--unsafe-no-fsync"] });
 const login = { name: "bench", password: newPassword() };
 const well = (view) => view.leader && view.tolerance.healthy === MEMBERS;
 
+/** Enables continuous backup, as an installation or adoption does, and waits for the verified base snapshots. */
+async function recordAll(api) {
+  for (const { id } of await api.list("/clusters")) {
+    await api.call("PUT", `/clusters/${id}/continuous-backup`, { enabled: true });
+    await until(`the base snapshot of ${id}`, 60, async () => (await api.list(`/snapshots?cluster=${id}`))[0]?.content, 50);
+  }
+}
+
 /** Runs `measure` on an idle console with so many healthy clusters. */
 async function withFleet(clusters, measure) {
   const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
   addUser(dataDir, login.name, "admin", login.password);
   const token = createToken(dataDir, "bench", "admin");
   const seeded = await benchTools(PROFILE)("many_clusters", dataDir, clusters, Date.now(), ...etcd.members.map(({ client }) => client));
+  // The console verifies each snapshot with a temporary etcd. The link saves the download.
+  mkdirSync(`${dataDir}/etcd`, { recursive: true });
+  symlinkSync(etcdBinaries(), `${dataDir}/etcd/3.5.16-bench`);
   const begun = performance.now();
   const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
   const { pid } = server.child;
@@ -215,6 +226,7 @@ async function withFleet(clusters, measure) {
   try {
     await all("all clusters healthy", well);
     const startup = (performance.now() - begun) / 1000;
+    await recordAll(api);
     // Metrics are read once a minute, and twice in the first one.
     await pause(2500 * SECONDS);
     const idle = await share(pid, 2 * SECONDS);

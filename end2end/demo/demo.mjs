@@ -47,7 +47,7 @@ async function setUp(api, login) {
   say(`writing ${SAMPLE_KEYS.size} sample keys`);
   await addSampleKeys(api, view.id);
   say("taking and verifying a snapshot");
-  await until("the first scheduled snapshot", 60, async () => (await api.list("/snapshots?state=good")).length > 0);
+  await until("the first daily and base snapshots", 60, async () => (await api.list("/snapshots?state=good")).length > 1);
   await takeSnapshot(api, view.id);
   // Written last: a set-up that was cut short is made again.
   writeFileSync(loginFile, JSON.stringify({ ...login, hosts: identity(NUMBERS) }), { mode: 0o600 });

@@ -92,8 +92,6 @@ test("the tutorial works as written", async ({ page }) => {
     await expect(page.getByRole("heading", { level: 1, name: "demo" })).toBeVisible();
     await link(tabs, "Backups").click();
     const recording = page.getByRole("region", { name: label("Continuous backup"), exact: true });
-    await button(recording, "Enable…").click();
-    await button(page.getByRole("dialog"), "Save").click();
     await expect(recording.getByText(`${label("Recording")} ·`)).toBeVisible();
 
     runCommands("Undo an accident");

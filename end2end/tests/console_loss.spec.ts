@@ -16,7 +16,7 @@ const PASSWORD = "nine quiet otters swim";
 
 const region = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
 const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
-const verified = (page: Page) => region(page, "Snapshots").getByText("Verified", { exact: true });
+const verified = (page: Page) => region(page, "Snapshots").getByRole("row").filter({ hasNotText: "continuous backup" }).getByText("Verified", { exact: true });
 
 let s3: { port: number; bucket: string; directory: string; key: string; secret: string };
 let s3Process: ReturnType<typeof spawn>;
@@ -224,7 +224,7 @@ test("after the checklist, a second cluster and its restore store only encrypted
 
   // The first cluster takes its first snapshot before the checklist adds the bucket.
   const isEarlier = (name: string) => name.endsWith("-orders-etcd-backup.db");
-  const all: { name: string; origin: { from: string } }[] = await new Api(server.url, createToken(server.dataDir, "check", "admin")).list("/snapshots");
+  const all: { name: string; origin: { from: string } }[] = await new Api(server.url, createToken(server.dataDir, "check", "admin")).list("/snapshots?state=good");
   const snapshots = all.filter(({ name }) => !isEarlier(name));
   expect(snapshots.map(({ origin }) => origin.from)).toContain("operation");
   const databases = (directory: string) => readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) => /\.db(\.age)?$/.test(name));

@@ -53,7 +53,7 @@ test("the first run needs only primary buttons @soak", async ({ page, freshConso
   const link = await page.getByRole("dialog").locator("code").innerText();
 
   const api = new Api(server.url, createToken(server.dataDir, "anna", "admin"));
-  await until("the first snapshot", 60, async () => (await api.list("/snapshots?state=good")).length === 1);
+  await until("the first daily and base snapshots", 60, async () => (await api.list("/snapshots?state=good")).length === 2);
   await open(page, server.url);
   await expect(page.getByRole("region", { name: "Setup checklist" }).getByText("Done", { exact: true })).toHaveCount(4);
   await shotsWideAndNarrow(page, "first-run-checklist");

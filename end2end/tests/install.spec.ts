@@ -126,6 +126,7 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   await expect(page.getByText(/changelogs as of \d{4}-/)).toBeVisible();
   await expect(page.getByRole("radio", { name: "3.5.16" })).toBeChecked();
   await expect(page.getByRole("checkbox", { name: "Take a snapshot every day" })).toBeChecked();
+  await expect(page.getByRole("checkbox", { name: "Record every revision" })).toBeChecked();
   await expect(page.getByRole("checkbox", { name: "Use mutual TLS" })).toBeChecked();
   await shotsWideAndNarrow(page, "install-wizard");
   await review(page);

@@ -122,7 +122,8 @@ test("a cluster is installed, edited, repaired, backed up and restored @smoke", 
     await snapshotRow.getByRole("button", { name: "Download" }).click();
     const file = readFileSync(await (await download).path());
 
-    const [snapshot] = await server.api.list(`/snapshots?cluster=${overview.split("/").at(-1)}&state=good`);
+    const all = await server.api.list(`/snapshots?cluster=${overview.split("/").at(-1)}&state=good`);
+    const snapshot = all.find(({ origin }: { origin: { from: string } }) => origin.from === "asked");
     expect(createHash("sha256").update(file).digest("hex")).toBe(snapshot.sha256);
   });
 

@@ -20,7 +20,7 @@ let directory = "";
 const run = (program: string, ...args: string[]) => execFileSync(program, args, { cwd: directory, encoding: "utf8" });
 const built = (suffix: string) => `${directory}/${readdirSync(directory).find((name) => name.endsWith(suffix))}`;
 const lines = (text: string) => text.trim().split("\n");
-const verified = (page: Page) => page.getByRole("region", { name: "Snapshots", exact: true }).getByText("Verified", { exact: true });
+const verified = (page: Page) => page.getByRole("region", { name: "Snapshots", exact: true }).getByRole("row").filter({ hasNotText: "continuous backup" }).getByText("Verified", { exact: true });
 
 // The package's console has a self-signed certificate.
 test.use({ ignoreHTTPSErrors: true });

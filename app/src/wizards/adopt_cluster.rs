@@ -39,6 +39,7 @@ struct AdoptForm {
     credentials_from_host: RwSignal<bool>,
     import_ca_key: RwSignal<bool>,
     daily_backup: RwSignal<bool>,
+    continuous_backup: RwSignal<bool>,
     ca: RwSignal<String>,
     certificate: RwSignal<String>,
     key: RwSignal<String>,
@@ -77,6 +78,7 @@ impl AdoptForm {
             credentials_from_host: RwSignal::new(defaults.credentials_from_host),
             import_ca_key: RwSignal::new(defaults.import_ca_key),
             daily_backup: RwSignal::new(defaults.daily_backup),
+            continuous_backup: RwSignal::new(defaults.continuous_backup()),
             ca: empty(),
             certificate: empty(),
             key: empty(),
@@ -98,6 +100,7 @@ impl AdoptForm {
                 reach: super::parse_connection_mode(&self.connection_mode.read_untracked()),
                 access: None,
                 daily_backup: self.daily_backup.get_untracked(),
+                continuous_backup: Some(self.continuous_backup.get_untracked()),
                 credentials_from_host: self.credentials_from_host.get_untracked(),
                 import_ca_key: has_host && self.import_ca_key.get_untracked(),
             },
@@ -162,6 +165,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
             <CheckBox label="Import the CA key from the host, so that the console can issue certificates" name="import_ca_key" value=form.import_ca_key disabled=no_host/>
             <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
             <CheckBox label="Take a snapshot every day" name="daily_backup" value=form.daily_backup/>
+            <CheckBox label="Record every revision (continuous backup)" name="continuous_backup" value=form.continuous_backup/>
         </section>
         <details class="panel" open=move || has_credential_error.get()>
             <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>

@@ -27,6 +27,7 @@ mod object_defaults;
 mod openapi;
 mod operation_reference;
 mod point_in_time;
+mod recording_defaults;
 mod requests;
 mod rpc_access;
 mod s3;

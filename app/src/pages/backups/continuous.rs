@@ -149,7 +149,11 @@ fn status_messages(status: &ContinuousBackup) -> Vec<(Tone, String)> {
     } else {
         let (hours, size) = (status.retention_hours, format::bytes(status.log_bytes.0));
         let tone = if status.lag_seconds.is_some_and(|seconds| seconds > 60) { Tone::Risk } else { Tone::Ok };
-        (tone, format!("Recording · {lag} · retention {hours} h · log {size}"))
+        let limit = match u64::from(status.max_log_mib) {
+            0 => String::new(),
+            mib => format!(" of {}", format::bytes(mib << 20)),
+        };
+        (tone, format!("Recording · {lag} · retention {hours} h · log {size}{limit}"))
     }];
     if !status.verification_problem.is_empty() {
         messages.push((Tone::Bad, format!("Verification failed: {}", status.verification_problem)));

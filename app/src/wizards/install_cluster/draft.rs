@@ -28,6 +28,7 @@ pub(in crate::wizards) struct InstallDraft {
     pub(super) election_timeout_ms: String,
     pub(super) snapshot_count: String,
     pub(super) daily_backup: bool,
+    pub(super) continuous_backup: bool,
     pub(super) tls: bool,
     pub(super) open_firewall: bool,
     pub(super) client_networks: Vec<String>,
@@ -39,6 +40,7 @@ impl InstallDraft {
         Self {
             version: defaults.version().to_string(),
             tls: defaults.scheme() == Scheme::Https,
+            continuous_backup: defaults.continuous_backup(),
             name: defaults.name,
             members: Vec::new(),
             source: "download".into(),
@@ -73,6 +75,7 @@ impl InstallDraft {
         params.open_firewall = self.open_firewall;
         params.client_networks.clone_from(&self.client_networks);
         params.daily_backup = self.daily_backup;
+        params.continuous_backup = Some(self.continuous_backup);
         params.scheme = Some(if self.tls { Scheme::Https } else { Scheme::Http });
         self.download_url.trim().clone_into(&mut params.download_url);
         self.data_dir.trim().clone_into(&mut params.data_dir);

@@ -34,6 +34,7 @@ pub(in crate::wizards) struct InstallForm {
     election_timeout_ms: RwSignal<String>,
     snapshot_count: RwSignal<String>,
     daily_backup: RwSignal<bool>,
+    continuous_backup: RwSignal<bool>,
     pub(in crate::wizards) tls: RwSignal<bool>,
     pub(in crate::wizards) task: RequestTask,
 }
@@ -62,6 +63,7 @@ impl InstallForm {
             election_timeout_ms: RwSignal::new(defaults.election_timeout_ms),
             snapshot_count: RwSignal::new(defaults.snapshot_count),
             daily_backup: RwSignal::new(defaults.daily_backup),
+            continuous_backup: RwSignal::new(defaults.continuous_backup),
             tls: RwSignal::new(defaults.tls),
             task,
         }
@@ -88,6 +90,7 @@ impl InstallForm {
             election_timeout_ms: self.election_timeout_ms.get_untracked(),
             snapshot_count: self.snapshot_count.get_untracked(),
             daily_backup: self.daily_backup.get_untracked(),
+            continuous_backup: self.continuous_backup.get_untracked(),
             tls: self.tls.get_untracked(),
         }
     }
@@ -152,6 +155,8 @@ fn backup_fields(form: InstallForm) -> AnyView {
             <h2>"Backups"</h2>
             <CheckBox label="Take a snapshot every day" name="daily_backup" value=form.daily_backup/>
             <p class="field-hint">"Runs now, and then at 02:00 UTC. You can change the schedule and its storage on the cluster's Backups tab."</p>
+            <CheckBox label="Record every revision (continuous backup)" name="continuous_backup" value=form.continuous_backup/>
+            <p class="field-hint">"Lets you undo changes and restore to any recent time."</p>
         </section>
     }
     .boxed()

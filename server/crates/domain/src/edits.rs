@@ -143,7 +143,8 @@ impl Editable for CertificateInfo {
 
 impl Editable for ContinuousBackup {
     fn fields(&self) -> Value {
-        json!({"enabled": self.enabled, "vault": self.vault, "retention_hours": self.retention_hours})
+        let Self { enabled, vault, retention_hours, max_log_mib, .. } = self;
+        json!({"enabled": enabled, "vault": vault, "retention_hours": retention_hours, "max_log_mib": max_log_mib})
     }
 }
 

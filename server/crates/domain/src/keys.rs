@@ -29,6 +29,8 @@ use serde::{Deserialize, Serialize};
 
 /// The default `--etcd-prefix` of kube-apiserver.
 pub const KUBERNETES_PREFIX: &str = "/registry/";
+/// kube-apiserver writes this key under any `--etcd-prefix`.
+pub const KUBERNETES_COMPACTION_KEY: &[u8] = b"compact_rev_key";
 
 pub const MAX_PAGE_SIZE: u32 = 1000;
 

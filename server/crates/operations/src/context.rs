@@ -5,7 +5,7 @@ use crate::certificates::CertificateStore;
 use crate::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
 use crate::error::CallError;
 use async_trait::async_trait;
-use quorate_domain::backups::continuous::ChangeRange;
+use quorate_domain::backups::continuous::{ChangeRange, RecordingObstacle};
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
@@ -231,6 +231,15 @@ pub trait SnapshotStore: Send + Sync {
 
     /// Reads the keys that a range of revisions changed, from the continuous backup or from a snapshot's history.
     async fn changed_keys(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<KeyChanges, CallError>;
+
+    /// Why continuous backup stays off in a cluster that is adopted under a name, or restored from a snapshot, or new.
+    async fn recording_obstacle(
+        &self,
+        _adopted: Option<&str>,
+        _source: Option<&Snapshot>,
+    ) -> Option<RecordingObstacle> {
+        None
+    }
 
     /// Returns the reason if a new snapshot schedule would have no working storage.
     async fn backup_storage_problem(&self) -> Option<String> {

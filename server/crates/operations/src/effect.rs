@@ -312,6 +312,9 @@ pub struct NewCluster {
     /// Also create a daily snapshot schedule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub daily_backup: bool,
+    /// Also enable continuous backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continuous_backup: bool,
     /// The other tools that were found on the hosts at adoption.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub managed_by: String,

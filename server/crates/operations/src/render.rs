@@ -131,14 +131,16 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
         Effect::CloseHostTask(cleanup) => EffectView::Record {
             description: format!("close the cleanup task for {} on {}", cleanup.member, cleanup.host_name),
         },
-        Effect::RegisterCluster(new) if new.daily_backup => EffectView::Record {
-            description: format!(
-                "add {} to the console and schedule a daily snapshot at 02:00 UTC if backup storage is available",
-                new.name
-            ),
-        },
         Effect::RegisterCluster(new) => {
-            EffectView::Record { description: format!("add {} to the console and start monitoring it", new.name) }
+            let then = match (new.daily_backup, new.continuous_backup) {
+                (true, true) => {
+                    "start continuous backup and daily snapshots at 02:00 UTC if backup storage is available"
+                }
+                (true, false) => "schedule a daily snapshot at 02:00 UTC if backup storage is available",
+                (false, true) => "start continuous backup if backup storage is available",
+                (false, false) => "start monitoring it",
+            };
+            EffectView::Record { description: format!("add {} to the console and {then}", new.name) }
         }
     }
 }

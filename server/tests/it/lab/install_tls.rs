@@ -47,8 +47,8 @@ async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits
     let (env, app) = (&cluster.env, &cluster.env.app);
     assert!(etcdctl(env, 0, "endpoint status").await.contains(", 3.5.36,"));
     assert_eq!(app.get(&format!("/clusters/{}/schedules", cluster.id)).await[0]["given"]["cron"], "0 2 * * *");
-    until(TIMEOUT, "the schedule's first snapshot is verified", async || {
-        app.get("/snapshots").await.to_string().contains(r#""content":{"#)
+    until(TIMEOUT, "the schedule's first snapshot and the base snapshot are verified", async || {
+        app.get("/snapshots").await.to_string().matches(r#""content":{"#).count() == 2
     })
     .await;
 

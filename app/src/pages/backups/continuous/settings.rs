@@ -34,13 +34,17 @@ fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>
     let current = status.vault.map_or_else(|| default_vault_option(&vaults.get_untracked()), |id| id.to_string());
     let (enabled, vault) = (RwSignal::new(true), RwSignal::new(current));
     let retention = RwSignal::new(status.retention_hours.to_string());
+    let max_log = RwSignal::new(status.max_log_mib.to_string());
     let save = task.callback(move || async move {
         let hours = retention.get_untracked().trim().parse::<u32>();
         let hours = hours.map_err(|_| AppError(Problem::field("retention_hours", "Enter a whole number of hours")))?;
+        let mib = max_log.get_untracked().trim().parse::<u32>();
+        let mib = mib.map_err(|_| AppError(Problem::field("max_log_mib", "Enter a whole number of MiB")))?;
         let settings = ContinuousBackupSettings {
             enabled: enabled.get_untracked(),
             vault: vault.get_untracked().parse().ok(),
             retention_hours: Some(hours),
+            max_log_mib: Some(mib),
         };
         let saved =
             rpc::continuous_backup::set_continuous_backup(recording.cluster.get_value(), settings, version).await?;
@@ -60,6 +64,14 @@ fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>
             value=retention
             hint="Older base snapshots and their log are deleted."
             error=task.field_error("retention_hours")
+        />
+        <Field
+            label="Log size limit (MiB)"
+            name="continuous_max_log"
+            kind="number"
+            value=max_log
+            hint="At this size, the oldest part of the log is deleted early. 0 means no limit."
+            error=task.field_error("max_log_mib")
         />
     };
     form(task, save, fields.into_any(), dialog_buttons("Save", task, open))

@@ -5,6 +5,7 @@
 mod changes;
 mod lease_ttls;
 mod listing;
+mod new_clusters;
 mod recorder;
 mod rescan;
 mod restore;
@@ -21,8 +22,8 @@ use crate::error::CoreError;
 use crate::permit::{Permit, act};
 pub(crate) use listing::{ScanListing, StorageListing};
 use quorate_domain::backups::continuous::{
-    BaseSnapshot, ContinuousBackup, ContinuousBackupSettings, DEFAULT_RETENTION_HOURS, MAX_RETENTION_HOURS,
-    MinuteActivity, RecorderState, RestoreWindow, windows,
+    BaseSnapshot, ContinuousBackup, ContinuousBackupSettings, DEFAULT_MAX_LOG_MIB, DEFAULT_RETENTION_HOURS,
+    MAX_RETENTION_HOURS, MinuteActivity, RecorderState, RestoreWindow, windows,
 };
 use quorate_domain::backups::snapshots::{StoragePurpose, Vault};
 use quorate_domain::clusters::ClusterRecord;
@@ -96,6 +97,11 @@ fn aligned_deadline(interval: Duration) -> Instant {
     *ORIGIN + Duration::from_secs((ORIGIN.elapsed() + interval).as_secs())
 }
 
+fn describe_settings(row: &ContinuousBackupRow, vault: &str) -> String {
+    let limit = if row.max_log_mib == 0 { String::new() } else { format!(", at most {} MiB", row.max_log_mib) };
+    format!("{vault}, retention {} h{limit}", row.retention_hours)
+}
+
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
@@ -119,14 +125,16 @@ impl Backups {
         if !(1..=MAX_RETENTION_HOURS).contains(&retention_hours) {
             return Err(Problem::field("retention_hours", format!("Enter 1 to {MAX_RETENTION_HOURS} hours")).into());
         }
+        let max_log_mib =
+            settings.max_log_mib.or(old.as_ref().map(|old| old.max_log_mib)).unwrap_or(DEFAULT_MAX_LOG_MIB);
         let requested = settings.vault.or(old.map(|old| old.vault));
         let vault =
             self.destination(requested.as_ref(), Some(&record.id), StoragePurpose::ContinuousBackup).await?.vault;
         let (enabled, state) = (settings.enabled, RecorderState::default());
         let action = if enabled { "continuous_backup.enable" } else { "continuous_backup.disable" };
-        let detail = format!("{}, retention {retention_hours} h", vault.name);
-        let draft = AuditDraft::by(permit.actor(), action, &record.name).detail(&detail);
-        let row = ContinuousBackupRow { cluster: record.id.clone(), vault: vault.id, enabled, retention_hours, state };
+        let cluster = record.id.clone();
+        let row = ContinuousBackupRow { cluster, vault: vault.id, enabled, retention_hours, max_log_mib, state };
+        let draft = AuditDraft::by(permit.actor(), action, &record.name).detail(&describe_settings(&row, &vault.name));
         self.save_recorder_settings(row, draft).await?;
         self.continuous_status(&record.id).await
     }
@@ -197,7 +205,11 @@ impl Backups {
     async fn continuous_status(&self, cluster: &ClusterId) -> Result<ContinuousBackup, CoreError> {
         self.clusters.load_cluster_record(cluster).await?;
         let Some(row) = self.store.continuous_backup(cluster).await? else {
-            return Ok(ContinuousBackup { retention_hours: DEFAULT_RETENTION_HOURS, ..ContinuousBackup::default() });
+            return Ok(ContinuousBackup {
+                retention_hours: DEFAULT_RETENTION_HOURS,
+                max_log_mib: DEFAULT_MAX_LOG_MIB,
+                ..ContinuousBackup::default()
+            });
         };
         let (status, position) = (self.recorder_status(cluster), row.state.position.filter(|_| row.enabled));
         let since = status.synced_at.or(position.as_ref().map(|position| position.at)).or(status.started_at);
@@ -211,6 +223,7 @@ impl Backups {
             enabled: row.enabled,
             vault: Some(row.vault),
             retention_hours: row.retention_hours,
+            max_log_mib: row.max_log_mib,
             lag_seconds: since
                 .filter(|_| row.enabled)
                 .map(|at| u32::try_from(self.now().since(at) / 1000).unwrap_or(u32::MAX)),
@@ -261,6 +274,12 @@ impl Backups {
         let started_at = row.enabled.then(|| self.now());
         *locked(&shared.status) = RecorderStatus { started_at, state: row.state.clone(), ..RecorderStatus::default() };
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
+            if row.enabled && row.state.position.is_none() {
+                // The wait is no lag.
+                locked(&shared.status).started_at = None;
+                service.wait_until_created(&row.cluster).await;
+                locked(&shared.status).started_at = Some(service.now());
+            }
             while let Err(error) = service.rescan(&row, &listing).await {
                 service.report_recorder_problem(&row.cluster, error);
                 if matches!(service.store.continuous_backup(&row.cluster).await, Ok(None)) {

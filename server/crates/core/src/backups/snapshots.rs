@@ -33,6 +33,7 @@ pub use files::{Download, DownloadRange};
 pub(crate) use member::candidates;
 pub(crate) use readers::SnapshotReadGuard;
 pub(crate) use schedules::{next_drill, next_run};
+pub(crate) use space::free_bytes;
 pub(crate) use superseded::running_version;
 pub use upload::NewUpload;
 

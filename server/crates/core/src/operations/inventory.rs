@@ -4,7 +4,7 @@ use crate::error::chain;
 use crate::keys::KEY_FILE_RETENTION_MILLIS;
 use crate::operations::Operations;
 use async_trait::async_trait;
-use quorate_domain::backups::continuous::ChangeRange;
+use quorate_domain::backups::continuous::{ChangeRange, RecordingObstacle};
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
@@ -119,6 +119,13 @@ impl ClusterStore for ConsoleInventory {
         } else {
             None
         };
+        let mut recording = None;
+        if new.continuous_backup {
+            match self.0.backups.default_continuous_backup(&record).await {
+                Ok(settings_and_audit) => recording = Some(settings_and_audit),
+                Err(error) => tracing::warn!(cluster = %id, error = chain(&error), "cannot enable continuous backup"),
+            }
+        }
         let mut tx = self.0.store.begin().await?;
         let inserted = tx.insert_cluster(&record).await?;
         if inserted && !new.managed_by.is_empty() {
@@ -129,8 +136,13 @@ impl ClusterStore for ConsoleInventory {
             tx.insert_schedule(&schedule).await?;
             audit.write(&mut tx, record.created_at).await?;
         }
+        if let Some((settings, audit)) = recording.filter(|_| inserted) {
+            tx.save_continuous_backup(&settings).await?;
+            audit.write(&mut tx, record.created_at).await?;
+        }
         tx.commit().await?;
-        self.0.clusters.start_polling_cluster(record).map_err(CallError::from)
+        self.0.clusters.start_polling_cluster(record)?;
+        self.0.backups.start_recorder(id).await.map_err(CallError::from)
     }
 
     async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), CallError> {
@@ -399,6 +411,11 @@ impl SnapshotStore for ConsoleInventory {
         Ok(KeyChanges::new(keys, last_checked_revision))
     }
 
+    async fn recording_obstacle(&self, adopted: Option<&str>, source: Option<&Snapshot>) -> Option<RecordingObstacle> {
+        // The plan reports missing storage in a check of its own.
+        self.0.backups.recording_obstacle(adopted, source).await.ok()?
+    }
+
     async fn backup_storage_problem(&self) -> Option<String> {
         match self.0.backups.destination(None, None, StoragePurpose::NewSchedule).await {
             Ok(row) if row.vault.problem.is_empty() => None,
@@ -601,6 +618,7 @@ mod tests {
                 adopted: false,
                 access: None,
                 daily_backup,
+                continuous_backup: daily_backup,
                 managed_by: String::new(),
             };
             // `daily_backup` must be omitted when false, because the serialized effect is part of the plan digest.
@@ -609,6 +627,7 @@ mod tests {
             inventory.register_cluster(&id, &new).await.expect("retried");
             let schedules = console.store.schedules_of_cluster(&id).await.expect("schedules");
             assert_eq!(schedules.len(), usize::from(daily_backup));
+            assert_eq!(console.store.continuous_backup(&id).await.expect("settings").is_some(), daily_backup);
             assert!(
                 schedules.iter().all(|schedule| schedule.settings.cron == "0 2 * * *" && schedule.next_at.is_some())
             );

@@ -13,7 +13,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tempfile::TempDir;
 
-const RECORD: ContinuousBackupSettings = ContinuousBackupSettings { enabled: true, vault: None, retention_hours: None };
+const RECORD: ContinuousBackupSettings =
+    ContinuousBackupSettings { enabled: true, vault: None, retention_hours: None, max_log_mib: None };
 
 async fn add_external<E>(fixture: &Fixture<E>) -> (TempDir, VaultId) {
     let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir().unwrap();

@@ -4,6 +4,7 @@ mod bucket;
 mod interruptions;
 mod large_revisions;
 mod leases;
+mod limits;
 mod timelines;
 mod verification;
 
@@ -80,7 +81,7 @@ impl Fixture {
     }
 
     async fn pitr_enable(&self, vault: Option<VaultId>) {
-        let settings = ContinuousBackupSettings { enabled: true, vault, retention_hours: None };
+        let settings = ContinuousBackupSettings { enabled: true, vault, ..Default::default() };
         self.console.backups.set_continuous_backup(&self.permit().await, settings).await.unwrap();
         self.pitr_wait_for_revision(self.revision().await).await;
     }

@@ -2,11 +2,13 @@
 //! revision. A timeline is one uninterrupted history of a cluster. A restore starts a new timeline.
 
 mod catalog;
+mod defaults;
 mod state;
 
 pub use catalog::{
     BaseSnapshot, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_index_for_revision, windows,
 };
+pub use defaults::{DEFAULT_MAX_LOG_MIB, RecordingObstacle, is_continuous_backup_wanted, log_size_limit};
 pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};
@@ -35,6 +37,10 @@ pub struct ContinuousBackupSettings {
     /// How long revisions stay restorable, in hours. Default: the current value, or else 72.
     #[serde(default)]
     pub retention_hours: Option<u32>,
+    /// The size in MiB at which the oldest part of the log is deleted early; 0 for no limit. Default: the current
+    /// value, or else 4096.
+    #[serde(default)]
+    pub max_log_mib: Option<u32>,
 }
 
 /// The status of a cluster's continuous backup.
@@ -47,6 +53,9 @@ pub struct ContinuousBackup {
     pub vault: Option<VaultId>,
     /// How long revisions stay restorable, in hours.
     pub retention_hours: u32,
+    /// The size limit of the log in MiB; 0 for no limit.
+    #[serde(default)]
+    pub max_log_mib: u32,
     /// The age in seconds of the oldest write that may be missing from backup storage; null if recording is disabled.
     pub lag_seconds: Option<u32>,
     /// The number of revisions that are not in backup storage yet; null if unknown.

@@ -1,6 +1,7 @@
 //! Parameters for adopting a cluster. Adoption changes nothing on the hosts or in the cluster, and reports its findings
 //! as plan checks. Credentials are stored encrypted and referenced by ID.
 
+use crate::backups::continuous::is_continuous_backup_wanted;
 use crate::clusters::{ConnectionMode, Scheme};
 use crate::ids::{HostId, SecretId};
 use crate::names;
@@ -40,6 +41,10 @@ pub struct AdoptParams {
     /// Schedule a snapshot for every day at 02:00 UTC. Default: true.
     #[serde(default = "enabled")]
     pub daily_backup: bool,
+    /// Record every revision, unless the plan notes why continuous backup stays off. Default: the value of
+    /// `daily_backup`, which is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous_backup: Option<bool>,
 }
 
 impl Default for AdoptParams {
@@ -53,11 +58,16 @@ impl Default for AdoptParams {
             credentials_from_host: enabled(),
             import_ca_key: false,
             daily_backup: enabled(),
+            continuous_backup: None,
         }
     }
 }
 
 impl AdoptParams {
+    pub fn continuous_backup(&self) -> bool {
+        is_continuous_backup_wanted(self.continuous_backup, self.daily_backup)
+    }
+
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut check = |field: &str, result: Result<(), String>| {

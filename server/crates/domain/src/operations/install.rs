@@ -1,6 +1,7 @@
 //! Parameters, defaults and validation for installing a cluster. The browser and the server both call `validate`.
 //! `operations::kinds::install_cluster` plans the steps.
 
+use crate::backups::continuous::is_continuous_backup_wanted;
 use crate::clusters::{ConnectionMode, DEFAULT_UNIT, Scheme};
 use crate::etcd::version::{Version, default_candidates};
 use crate::hosts::HostFacts;
@@ -155,6 +156,10 @@ pub struct InstallParams {
     /// Create a schedule that takes a snapshot every day at 02:00 UTC. Default: true.
     #[serde(default = "enabled")]
     pub daily_backup: bool,
+    /// Record every revision, unless the plan notes why continuous backup stays off. Default: the value of
+    /// `daily_backup`, which is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous_backup: Option<bool>,
     /// Open the etcd ports in firewalld or ufw: the peer port to the members, and the client port also to the console
     /// and to `client_networks`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -213,6 +218,7 @@ impl InstallParams {
             election_millis: default_election(),
             snapshot_count: None,
             daily_backup: enabled(),
+            continuous_backup: None,
             open_firewall: false,
             client_networks: Vec::new(),
             allow_selinux_enforcing: None,
@@ -222,6 +228,10 @@ impl InstallParams {
     /// The version to install. A plan selects it if the caller did not.
     pub fn version(&self) -> Version {
         self.version.unwrap_or_else(|| default_candidates(None)[0])
+    }
+
+    pub fn continuous_backup(&self) -> bool {
+        is_continuous_backup_wanted(self.continuous_backup, self.daily_backup)
     }
 
     pub fn scheme(&self) -> Scheme {

@@ -8,6 +8,7 @@ mod offline;
 mod routes;
 mod seed;
 
+use super::install_cluster::{backup_check, only_offer_recording};
 use crate::context::Planner;
 use crate::effect::{Effect, LaneLocation, NewCluster};
 use crate::error::PlanError;
@@ -15,6 +16,7 @@ use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
 use inspect::{ClusterInspection, InspectedMember};
+use quorate_domain::backups::continuous::RecordingObstacle;
 use quorate_domain::clusters::{
     ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, capabilities, capability_checks,
 };
@@ -42,10 +44,19 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
         return Err(PlanError::field("name", message));
     }
     params.credentials_from_host &= params.host.is_some();
+    params.continuous_backup = Some(params.continuous_backup());
     let inspection = inspect::inspect_cluster(planner, &mut params).await?;
     let mut plan = build_plan(&params, &inspection)?;
-    plan.checks.extend(super::install_cluster::backup_check(planner, params.daily_backup).await);
+    plan.checks.extend(backup_check(planner, params.daily_backup || params.continuous_backup()).await);
+    let of_storage = planner.snapshots.recording_obstacle(Some(&params.name), None).await;
+    only_offer_recording(&mut plan, recording_obstacle(&inspection).or(of_storage));
     Ok(plan)
+}
+
+/// The layout identifies Kubernetes even if no member responds.
+fn recording_obstacle(inspection: &ClusterInspection) -> Option<RecordingObstacle> {
+    let is_kubernetes = inspection.members.iter().any(|member| member_record(member).layout.manager.is_some());
+    is_kubernetes.then_some(RecordingObstacle::Kubernetes).or(inspection.recording_obstacle)
 }
 
 fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Plan, PlanError> {
@@ -93,6 +104,7 @@ fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Sch
         adopted: true,
         access: inspection.imports.access.clone().or_else(|| params.access.clone()),
         daily_backup: params.daily_backup,
+        continuous_backup: params.continuous_backup(),
         managed_by: crate::discover::managed_by(inspection.members.iter().flat_map(|m| m.other_tools.iter().copied())),
     }
 }

@@ -5,10 +5,11 @@
 
 use crate::certificates;
 use crate::context::Planner;
-use crate::effect::{ClusterTarget, MemberTarget};
+use crate::effect::{ClusterTarget, Effect, MemberTarget};
 use crate::error::PlanError;
 use crate::plan::{Plan, Warning};
 use crate::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
+use quorate_domain::backups::continuous::RecordingObstacle;
 use quorate_domain::clusters::Scheme;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::etcd::version::{IssueSeverity, Version};
@@ -29,9 +30,9 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     let mut checks = survey.checks(&params, &hosts);
     checks.extend(release.checks.iter().cloned());
     checks.extend(same_machine_checks(&hosts));
-    checks.extend(backup_check(planner, params.daily_backup).await);
+    checks.extend(backup_check(planner, params.daily_backup || params.continuous_backup()).await);
     let target = target(&params);
-    Ok(Plan {
+    let mut plan = Plan {
         cluster_name: params.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
         steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
@@ -41,7 +42,9 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
         expected_seconds: if params.source == BinarySource::Installed { 8 } else { 15 },
         logins: hosts.iter().map(login).collect(),
         ..Plan::new(KIND, title(&params), serde_json::to_value(&params)?)
-    })
+    };
+    only_offer_recording(&mut plan, planner.snapshots.recording_obstacle(None, None).await);
+    Ok(plan)
 }
 
 pub(super) struct InstallInspection {
@@ -73,12 +76,24 @@ pub(super) async fn inspect(
     Ok(InstallInspection { params, hosts, survey, release })
 }
 
-pub(super) async fn backup_check(planner: &Planner, daily_backup: bool) -> Option<Check> {
-    if !daily_backup {
+/// With an obstacle, leaves continuous backup off in the cluster that `plan` registers, and notes why.
+pub(super) fn only_offer_recording(plan: &mut Plan, obstacle: Option<RecordingObstacle>) {
+    let Some(obstacle) = obstacle else { return };
+    for action in plan.steps.iter_mut().flat_map(|step| &mut step.lanes).flat_map(|lane| &mut lane.actions) {
+        if let Effect::RegisterCluster(new) = &mut action.effect
+            && std::mem::take(&mut new.continuous_backup)
+        {
+            plan.notes.push(obstacle.note());
+        }
+    }
+}
+
+pub(super) async fn backup_check(planner: &Planner, wants_backups: bool) -> Option<Check> {
+    if !wants_backups {
         return None;
     }
     let problem = planner.snapshots.backup_storage_problem().await?;
-    let advice = "Add or repair backup storage on the Backups page. Otherwise, the cluster gets no daily snapshots";
+    let advice = "Add or repair backup storage on the Backups page. Otherwise, the cluster gets no backups";
     Some(Check::new("daily_backup", "", Verdict::Warn, problem, advice))
 }
 
@@ -106,6 +121,7 @@ async fn complete_params(
         params.version = Some(provision::default_version(&params, survey, restored).await);
     }
     params.scheme = Some(params.scheme());
+    params.continuous_backup = Some(params.continuous_backup());
     if params.token.is_empty() {
         params.token = format!("{}-{}", params.name, hex::encode(&planner.environment.random()[..4]));
     }

@@ -55,7 +55,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
     let staging = join_all(hosts.map(|(host, surveyed)| staging_space_check(host, surveyed, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
-    plan.checks.extend(install_cluster::backup_check(planner, params.install.daily_backup).await);
+    let wants_backups = params.install.daily_backup || params.install.continuous_backup();
+    plan.checks.extend(install_cluster::backup_check(planner, wants_backups).await);
+    install_cluster::only_offer_recording(&mut plan, planner.snapshots.recording_obstacle(None, Some(&snapshot)).await);
     Ok(auth.add_to(plan))
 }
 

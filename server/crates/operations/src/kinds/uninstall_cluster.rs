@@ -230,6 +230,7 @@ fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
         adopted: record.adopted,
         access: record.access.clone(),
         daily_backup: false,
+        continuous_backup: false,
         managed_by: String::new(),
     }
 }

@@ -22,6 +22,8 @@ pub struct ContinuousBackupRow {
     pub vault: VaultId,
     pub enabled: bool,
     pub retention_hours: u32,
+    /// 0 for no limit.
+    pub max_log_mib: u32,
     pub state: RecorderState,
 }
 
@@ -39,6 +41,7 @@ fn continuous_backup_from_row(row: &SqliteRow) -> Result<ContinuousBackupRow> {
         vault: row.parsed("vault")?,
         enabled: row.cell("enabled")?,
         retention_hours: row.unsigned("retention_hours")?,
+        max_log_mib: row.unsigned("max_log_mib")?,
         state: row.json("state")?,
     })
 }
@@ -167,6 +170,16 @@ impl Store {
             .collect()
     }
 
+    /// Whether the storage has a base snapshot of an unregistered cluster with this name that is older than `cutoff`,
+    /// or that another console took.
+    pub async fn has_earlier_log(&self, vault: &VaultId, name: &str, cutoff: Timestamp) -> Result<bool> {
+        let query = sqlx::query(
+            "SELECT 1 FROM snapshots WHERE cluster IS NULL AND vault = ? AND cluster_name = ? AND state = 'good'
+                 AND origin ->> 'from' = 'continuous' AND (discovered OR at < ?) LIMIT 1",
+        );
+        Ok(self.reader().optional(query.bind(vault.as_str()).bind(name).bind(cutoff.0), READ_ACTION).await?.is_some())
+    }
+
     /// The size of all of a cluster's segments.
     pub async fn total_log_bytes(&self, cluster: &ClusterId) -> Result<u64> {
         let query = sqlx::query("SELECT COALESCE(SUM(bytes), 0) AS bytes FROM log_timelines WHERE cluster = ?");
@@ -247,11 +260,12 @@ impl Tx {
 
     pub async fn save_continuous_backup(&mut self, row: &ContinuousBackupRow) -> Result<()> {
         let query = sqlx::query(
-            "INSERT OR REPLACE INTO continuous_backups (cluster, vault, enabled, retention_hours, state)
-             VALUES (?, ?, ?, ?, ?)",
+            "INSERT OR REPLACE INTO continuous_backups (cluster, vault, enabled, retention_hours, max_log_mib, state)
+             VALUES (?, ?, ?, ?, ?, ?)",
         );
         let query = query.bind(row.cluster.as_str()).bind(row.vault.as_str()).bind(row.enabled);
-        self.execute(query.bind(row.retention_hours).bind(cells::json("state", &row.state)?), WRITE_ACTION).await?;
+        let query = query.bind(row.retention_hours).bind(row.max_log_mib);
+        self.execute(query.bind(cells::json("state", &row.state)?), WRITE_ACTION).await?;
         Ok(())
     }
 

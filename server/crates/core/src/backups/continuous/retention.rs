@@ -1,13 +1,13 @@
-//! Deletes the base snapshots and segments that exceed the retention period or the storage's size limit.
+//! Deletes the base snapshots and segments that exceed the retention period or a size limit.
 
 use super::upkeep::HOUR_MILLIS;
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
-use crate::backups::snapshots::check_budget;
+use crate::backups::snapshots::{check_budget, free_bytes};
 use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use futures::future::try_join_all;
-use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count};
+use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count, log_size_limit};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::unattended::Work;
@@ -42,6 +42,35 @@ impl Backups {
         };
         self.prune_log(cluster, vault, budget.0.saturating_sub(bytes), u64::MAX).await?;
         self.vault_row(vault).await
+    }
+
+    /// The size that the segments of a log may reach now.
+    pub(super) async fn log_limit(&self, row: &ContinuousBackupRow) -> Result<u64, CoreError> {
+        let free = free_bytes(&self.vault_row(&row.vault).await?.vault).await;
+        Ok(log_size_limit(row.max_log_mib, self.store.total_log_bytes(&row.cluster).await?, free))
+    }
+
+    /// Makes a segment of `bytes` fit in the log's own size limit. An empty log accepts any segment.
+    pub(super) async fn prune_log_to_fit_limit(&self, cluster: &ClusterId, bytes: u64) -> Result<(), CoreError> {
+        let Some(row) = self.store.continuous_backup(cluster).await? else { return Ok(()) };
+        let limit = self.log_limit(&row).await?;
+        let max_log = limit.saturating_sub(bytes);
+        if self.store.total_log_bytes(cluster).await? <= max_log {
+            return Ok(());
+        }
+
+        self.prune_log(cluster, &row.vault, u64::MAX, max_log).await?;
+        if self.store.total_log_bytes(cluster).await? > max_log {
+            self.discard_log(cluster, "the log has reached its size limit").await?;
+        }
+        if self.store.total_log_bytes(cluster).await? > max_log {
+            return Err(CoreError::conflict(format!(
+                "The log has reached its size limit of {} MiB, and cannot be deleted during an open loss or while \
+                 retention is paused. Repair or accept the loss, or raise the limit",
+                limit >> 20
+            )));
+        }
+        Ok(())
     }
 
     /// Deletes the cluster's oldest base snapshots and their segments until the storage uses at most `max_used` bytes,

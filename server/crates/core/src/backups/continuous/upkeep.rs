@@ -148,7 +148,10 @@ impl Backups {
             let is_old = position.revision > base.revision && self.now() >= base.at.plus_millis(interval);
             let budget = self.vault_row(&row.vault).await?.vault.budget.map_or(u64::MAX, |budget| budget.0);
             let log_limit = snapshot.bytes.0.saturating_mul(4).max(MIN_LOG_BYTES_PER_BASE).min(budget / 4);
-            let is_log_too_large = self.store.log_bytes(&row.cluster, &base.timeline, base.revision).await? > log_limit;
+            let log_bytes = self.store.log_bytes(&row.cluster, &base.timeline, base.revision).await?;
+            // Only the segments before a base snapshot can be deleted without ending the window.
+            let is_log_too_large =
+                log_bytes > log_limit || (log_bytes > 0 && log_bytes > self.log_limit(row).await? / 2);
             let auth_changed = has_auth_changed(&session.client, &status.state, self.now().0 - base.at.0).await;
             if !(is_old || is_log_too_large || auth_changed || self.runs_other_version(&row.cluster, snapshot)) {
                 return Ok(());

@@ -4,6 +4,7 @@ use super::{Entry, Monitoring, is_within};
 use crate::live::Load;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
+use quorate_domain::keys::KUBERNETES_COMPACTION_KEY;
 use quorate_domain::keys::PrefixUsage;
 use quorate_domain::monitoring::activity::SpaceUse;
 use quorate_domain::monitoring::findings::is_near_quota;
@@ -18,7 +19,6 @@ const INTERVAL: Duration = Duration::from_secs(3600);
 const ALARM_INTERVAL: Duration = Duration::from_secs(30);
 /// The revision, metadata and page entry of a key.
 const BYTES_PER_KEY: u64 = 50;
-const KUBERNETES_COMPACTION_KEY: &[u8] = b"compact_rev_key";
 
 #[derive(Default)]
 pub(super) struct ScanState {

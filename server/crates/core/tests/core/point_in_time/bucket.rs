@@ -4,6 +4,8 @@ use super::{apply_txn, change_range, delete_prefix, s3_vault, segment_files};
 use crate::support::snapshots::IDENTITY;
 use crate::support::{DAY, Fixture};
 use quorate_core::Actor;
+use quorate_domain::SnapshotId;
+use quorate_domain::backups::snapshots::{DefaultVault, Snapshot};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
@@ -122,6 +124,31 @@ async fn windows_omit_archived_and_expired_files_and_a_new_base_follows() {
     scan_and_maintain().await;
     assert_eq!(fixture.pitr_windows().await, [(3, 4), (5, 5), (6, 6)]);
     assert!(fixture.pitr_status().await.verification_problem.contains("InvalidObjectState"));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn continuous_backup_of_a_new_cluster_is_only_offered_if_it_would_delete_a_log_or_could_not_delete_its_own() {
+    let server = Server::start().await;
+    let fixture = bucket_fixture(&server).await;
+    let (backups, base) = (&fixture.console.backups, fixture.rows().await.remove(0));
+    let default = DefaultVault { vault: Some(base.vault.clone()), move_schedules: false };
+    backups.set_default_vault(&fixture.global_permit().await, &default).await.unwrap();
+    let notes = async |name: &str| {
+        let params = json!({"name": name, "endpoint": fixture.etcd.member(0).client_url()});
+        fixture.plan(&Actor::cli(), "adopt_cluster", params).await.unwrap().notes.concat()
+    };
+
+    let (id, name) = (SnapshotId::from_random([3; 10]), "other.db.age".into());
+    let found = Snapshot { id, name, cluster: None, cluster_name: "found".into(), discovered: true, ..base.clone() };
+    std::fs::copy(server.bucket().join("one").join(&base.name), server.bucket().join("one").join(&found.name)).unwrap();
+    fixture.commit(async |tx| tx.insert_snapshot(&found).await).await;
+    assert!(notes("found").await.contains("an earlier log"));
+    assert!(!notes("new").await.contains("stays off"));
+
+    server.set_deletes(Deletes::Denied);
+    fixture.scan_storage(&base.vault).await;
+    assert!(notes("new").await.contains("the bucket denies deletion"));
     fixture.console.stop().await;
 }
 

@@ -10,13 +10,15 @@ use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::observe::advertised_target;
 use futures::future::join_all;
+use quorate_domain::backups::continuous::RecordingObstacle;
 use quorate_domain::clusters::{
     ClientRoute, ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, client_url, is_local_url,
     is_shared_url,
 };
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, KUBERNETES_PREFIX};
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
-use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList};
+use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList, Range, RangeEnd};
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
@@ -36,6 +38,8 @@ pub(super) struct ClusterInspection {
     /// Why the etcd user lacks the permissions that operations need.
     pub permission_error: Option<String>,
     pub has_v2_keys: bool,
+    /// An obstacle in the keys or in the etcd user's permissions.
+    pub recording_obstacle: Option<RecordingObstacle>,
     /// Whether the connection mode was changed from direct to the SSH tunnel.
     pub fell_back_to_ssh: bool,
 }
@@ -174,14 +178,18 @@ pub(super) async fn inspect_cluster(
         };
         members.push(inspect_host(planner, &clusters, member, location));
     }
-    let (permission_error, has_v2_keys) = match &client {
-        Some(client) => (permission_error(client).await, client.has_v2_keys().await),
-        None => (None, false),
+    let (permission_error, has_v2_keys, recording_obstacle) = match &client {
+        Some(client) => {
+            let obstacle = Box::pin(recording_obstacle(client));
+            (permission_error(client).await, client.has_v2_keys().await, obstacle.await)
+        }
+        None => (None, false, None),
     };
     let members: Vec<InspectedMember> = join_all(members).await.into_iter().collect::<Result<_, PlanError>>()?;
     Ok(ClusterInspection {
         permission_error,
         has_v2_keys,
+        recording_obstacle,
         version,
         offline,
         imports,
@@ -332,4 +340,20 @@ async fn permission_error(client: &MemberClient) -> Option<String> {
         Err(error @ EtcdError::Refused { .. }) => Some(format!("cannot read a key: {error}")),
         _ => None,
     }
+}
+
+async fn recording_obstacle(client: &MemberClient) -> Option<RecordingObstacle> {
+    // Base snapshots need the root role, which also reads all keys.
+    if client.check_root_access().await.is_err_and(|error| error.is_auth_error()) {
+        return Some(RecordingObstacle::RestrictedUser);
+    }
+
+    let objects = Range { end: RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes()), ..Range::single(KUBERNETES_PREFIX) };
+    for range in [Range::single(KUBERNETES_COMPACTION_KEY), objects] {
+        let first = Range { limit: 1, keys_only: true, serializable: true, ..range };
+        if client.range(&first, DEADLINE).await.is_ok_and(|reply| !reply.pairs.is_empty()) {
+            return Some(RecordingObstacle::Kubernetes);
+        }
+    }
+    None
 }

@@ -46,6 +46,7 @@ fn inspection() -> ClusterInspection {
         managed_as: None,
         permission_error: None,
         has_v2_keys: false,
+        recording_obstacle: None,
         fell_back_to_ssh: false,
     }
 }
@@ -83,6 +84,20 @@ fn adoption_plan_has_one_step_that_registers_the_cluster() {
     assert_eq!((new.token.as_str(), new.quota, new.adopted), ("orders-7", JsonU64(5 << 30), true));
     assert_eq!((new.members[0].data_dir.as_str(), &new.members[1].host), ("/srv/etcd", &Some(host(2).id)));
     assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
+}
+
+#[test]
+fn static_pod_is_not_recorded_by_default_even_if_no_key_was_read() {
+    let mut inspection = inspection();
+    let mut plan = plan(&inspection);
+    only_offer_recording(&mut plan, recording_obstacle(&inspection));
+    assert!(registered_cluster(&plan).continuous_backup);
+
+    let layout = Layout::managed_by(quorate_domain::clusters::Manager::StaticPod);
+    inspection.members[0].process = Ok(Some(EtcdServer { layout, ..EtcdServer::default() }));
+    only_offer_recording(&mut plan, recording_obstacle(&inspection));
+    assert!(!registered_cluster(&plan).continuous_backup);
+    assert_eq!(plan.notes, [RecordingObstacle::Kubernetes.note()]);
 }
 
 #[test]

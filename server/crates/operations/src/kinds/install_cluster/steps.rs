@@ -222,6 +222,7 @@ fn register_action(params: &InstallParams, target: &ClusterTarget) -> Action {
         adopted: false,
         access: target.access.clone(),
         daily_backup: params.daily_backup,
+        continuous_backup: params.continuous_backup(),
         managed_by: String::new(),
     })
     .into()

@@ -1,0 +1,60 @@
+//! The size limit of the log, which also yields to snapshots.
+
+use super::*;
+
+const LARGE_BYTES: usize = 400 << 10;
+
+impl Fixture {
+    /// Writes one segment of a little more than [`LARGE_BYTES`], which must not compress.
+    async fn pitr_put_large(&self, seed: u64) -> u64 {
+        let mut value = vec![0_u8; LARGE_BYTES];
+        StdRng::seed_from_u64(seed).fill(&mut value[..]);
+        apply_txn(&self.etcd.client(0), vec![TxnOp::put("/large", value, None)]).await;
+
+        let revision = self.revision().await;
+        until(SETTLE_TIMEOUT, "the segment is stored", async || {
+            assert!(self.console.backups.changed_keys(&self.id, &change_range(u64::MAX, u64::MAX)).await.is_err());
+            let row = self.store.continuous_backup(&self.id).await.unwrap().unwrap();
+            row.state.position.is_some_and(|position| position.revision == revision)
+        })
+        .await;
+        revision
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_stays_within_its_size_limit_and_recording_continues() {
+    let fixture = continuous_backup_fixture().await;
+    assert_eq!(fixture.pitr_status().await.max_log_mib, 4096);
+    let settings = ContinuousBackupSettings { enabled: true, max_log_mib: Some(1), ..Default::default() };
+    fixture.console.backups.set_continuous_backup(&fixture.permit().await, settings).await.unwrap();
+
+    // Half of the limit causes a new base snapshot, so that the older segments can go.
+    fixture.pitr_put_large(1).await;
+    let base = fixture.pitr_put_large(2).await;
+    fixture.pitr_run_maintenance().await;
+    fixture.pitr_wait_for_counts().await;
+    let last = fixture.pitr_put_large(3).await;
+    assert_eq!(fixture.pitr_windows().await, [(base, last)]);
+
+    // Without a new base snapshot in time, all segments go.
+    fixture.pitr_put_large(4).await;
+    let last = fixture.pitr_put_large(5).await;
+    assert!(fixture.pitr_status().await.log_bytes.0 <= 1 << 20);
+    fixture.pitr_run_maintenance().await;
+    assert_eq!(fixture.pitr_windows().await.last(), Some(&(last, last)));
+    assert_eq!(fixture.audit_details("continuous_backup.discard").await.len(), 1);
+    fixture.console.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_yields_to_a_snapshot_that_would_exceed_the_size_limit_of_the_storage() {
+    let fixture = continuous_backup_fixture().await;
+    fixture.pitr_put_large(1).await;
+    let size = fixture.wait_for_database_size().await;
+    fixture.set_vault_size_limit(fixture.vault().await.used.0 + size - LARGE_BYTES as u64 / 2).await;
+
+    fixture.take_snapshot().await;
+    assert_eq!((fixture.pitr_status().await.log_bytes.0, fixture.rows().await.len()), (0, 2));
+    fixture.console.stop().await;
+}
