@@ -7,6 +7,7 @@ use etcd_client::{
     Client, Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, ResponseHeader,
     SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
+use futures::future::try_join_all;
 use quorate_domain::etcd::version::Version;
 use std::time::Duration;
 
@@ -212,19 +213,27 @@ impl MemberClient {
         Ok(())
     }
 
-    /// Reads several keys in one transaction and returns those that exist, in the order of `keys`. At most 128 keys are
-    /// allowed (etcd's default `--max-txn-ops`).
+    /// Reads several keys and returns those that exist, in the order of `keys`. At most 128 keys are allowed (etcd's
+    /// default `--max-txn-ops`).
     pub async fn get_many(&self, keys: &[&[u8]], deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
-        self.get_many_like(keys, &Range::default(), deadline).await
+        let version = self.status(deadline).await.ok().and_then(|reply| reply.status.version.parse().ok());
+        self.get_many_like(keys, &Range::default(), version, deadline).await
     }
 
-    /// Like [`Self::get_many`], with the options of `like`.
+    /// Like [`Self::get_many`], with the options of `like`. It is one transaction if that is safe on the member's `version`.
     pub async fn get_many_like(
         &self,
         keys: &[&[u8]],
         like: &Range,
+        version: Option<Version>,
         deadline: Duration,
     ) -> Result<Vec<Pair>, EtcdError> {
+        if version.is_none_or(Version::panics_on_cancelled_read_transaction) {
+            let ranges: Vec<Range> = keys.iter().map(|key| Range { from: key.to_vec(), ..like.clone() }).collect();
+            let reads: Vec<_> = ranges.iter().map(|range| self.range(range, deadline)).collect();
+            return Ok(try_join_all(reads).await?.into_iter().flat_map(|reply| reply.pairs).collect());
+        }
+
         self.call(deadline, async |etcd| {
             let reads = keys.iter().map(|key| TxnOp::get(*key, Some(like.options().1))).collect::<Vec<_>>();
             let reply = kv(&etcd).txn(Txn::new().and_then(reads)).await?;

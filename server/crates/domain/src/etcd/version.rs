@@ -101,6 +101,11 @@ impl Version {
         self.major_minor() >= (3, 7)
     }
 
+    /// Whether a member can panic when a read-only transaction is cancelled (etcd issue 14110).
+    pub fn panics_on_cancelled_read_transaction(self) -> bool {
+        self.major_minor() == (3, 5) && self.patch <= 6
+    }
+
     /// Whether the console can install this release: 3.5 or a later 3.x.
     pub fn is_installable(self) -> bool {
         self.major == 3 && self.minor >= 5

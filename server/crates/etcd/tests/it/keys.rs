@@ -287,3 +287,26 @@ async fn granted_ranges_match_the_roles_of_the_user() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn releases_that_a_cancelled_transaction_can_crash_are_read_without_one() {
+    let etcd = EtcdCluster::start(1).await;
+    let client = etcd.client(0);
+    for key in ["a", "c"] {
+        put(&client, key, b"1").await;
+    }
+    let transactions = async || {
+        let metrics = client.metrics(CALL_TIMEOUT).await.expect("metrics");
+        metrics
+            .lines()
+            .find(|line| line.starts_with("grpc_server_started_total{grpc_method=\"Txn\""))
+            .map(str::to_owned)
+    };
+
+    for (version, is_transaction) in [("3.5.0", false), ("3.5.6", false), ("unknown", false), ("3.5.7", true)] {
+        let (before, keys) = (transactions().await, ["c", "b", "a"].map(str::as_bytes));
+        let pairs = client.get_many_like(&keys, &Range::default(), version.parse().ok(), CALL_TIMEOUT).await;
+        assert_eq!(Vec::from_iter(pairs.expect("pairs").into_iter().map(|pair| pair.key)), [b"c", b"a"]);
+        assert_eq!(transactions().await != before, is_transaction, "{version}");
+    }
+}

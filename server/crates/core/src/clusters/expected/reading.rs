@@ -108,7 +108,7 @@ fn witness(pair: Pair) -> Witness {
 async fn look_up(client: &MemberClient, keys: Vec<Vec<u8>>, at: &Range) -> Result<Vec<Pair>, EtcdError> {
     let mut found = Vec::new();
     for keys in keys.chunks(KEYS_PER_TRANSACTION) {
-        found.extend(client.get_many_like(&Vec::from_iter(keys.iter().map(Vec::as_slice)), at, TIMEOUT).await?);
+        found.extend(client.get_many_like(&Vec::from_iter(keys.iter().map(Vec::as_slice)), at, None, TIMEOUT).await?);
     }
     Ok(found)
 }
