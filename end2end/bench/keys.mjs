@@ -75,7 +75,7 @@ async function fresh(site, use) {
 
 /** The console lists all keys of a new cluster. If it stopped before that ended, it would list them again during each baseline. */
 function hasListedKeys(dataDir) {
-  const query = "SELECT count(*) FROM expected_states WHERE json_extract(expected, '$.data.listed') > 0";
+  const query = "SELECT count(*) FROM encrypted_expected_states";
   const program = "import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchone())";
   return Number(run("python3", ["-c", program, `${dataDir}/quorate.db`, query])) > 0;
 }

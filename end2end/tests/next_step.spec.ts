@@ -162,6 +162,49 @@ test("an emptied cluster gets its data back with primary buttons @phone @soak", 
   expect(shell("etcdctl get /app/20 --print-value-only")).toBe("20");
 });
 
+test("a deleted application comes back with primary buttons, and later writes stay @soak", async ({ page, console: server, cluster }) => {
+  test.setTimeout(900_000);
+  server.standing = undefined;
+  const shell = (command: string): string => onHost(cluster.hosts[0].number, command).trim();
+  shell("for app in auth billing shop; do for n in $(seq 10); do etcdctl put /apps/$app/$n $app-$n; done; done");
+  await takeSnapshot(server.api, cluster.id);
+  // Keys count after five minutes, and nothing shows when they do.
+  await new Promise((resolve) => setTimeout(resolve, 330_000));
+
+  shell("etcdctl del --prefix /apps/billing/ && etcdctl put /apps/shop/1 later && etcdctl put /apps/billing/new later");
+  const isReported = async () => (await server.api.get(`/clusters/${cluster.id}/findings`)).some(({ finding }) => finding.code === "keys_deleted");
+  await until("the finding keys_deleted", 30, isReported);
+  await logIn(page, server.logins.admin);
+  await followFromList(page, "“/apps/billing/”");
+  await expect(banner(page).getByRole("button", { name: "This is a queue" })).toBeVisible();
+  await shots(page, "banner-keys-deleted");
+
+  await press(page, "Recreate the keys…");
+  await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
+  await press(page, "Undo changes");
+  await expectOutcome(page.getByText("Done and verified"), 120_000);
+  const values = ["billing/1", "billing/10", "billing/new", "shop/1"].map((key) => shell(`etcdctl get /apps/${key} --print-value-only`));
+  expect(values).toEqual(["billing-1", "billing-10", "later", "later"]);
+  await until("the end of the loss", 30, async () => !(await isReported()));
+});
+
+test("a folder is marked as a queue and unmarked", async ({ page, console: server, cluster }) => {
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${cluster.id}/config`);
+  await page.getByRole("button", { name: "Queues…" }).click();
+  const dialog = page.getByRole("dialog", { name: "Queues" });
+  await expect(dialog).toContainText("No folder is marked as a queue.");
+
+  await dialog.getByLabel("Prefix").fill("/outbox/");
+  await dialog.getByRole("button", { name: "Mark as a queue" }).click();
+  await expect(dialog.locator("code")).toHaveText("/outbox/");
+  await shots(page, "queues");
+  expect(await server.api.get(`/clusters/${cluster.id}/queues`)).toEqual([{ prefix: "/outbox/" }]);
+
+  await dialog.getByRole("button", { name: "Unmark" }).click();
+  await expect(dialog).toContainText("No folder is marked as a queue.");
+});
+
 test("members that a script has removed are added with primary buttons @soak", async ({ page, console: server, cluster }) => {
   test.setTimeout(900_000);
   server.standing = undefined;

@@ -130,6 +130,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(findings::list_cluster_findings))
         .routes(routes!(findings::diagnose_cluster))
         .routes(routes!(findings::accept_loss))
+        .routes(routes!(findings::list_queues, findings::mark_queue, findings::unmark_queue))
         .routes(routes!(findings::get_cluster_activity))
         .routes(routes!(findings::get_finding_settings, findings::set_finding_settings))
         .routes(routes!(findings::list_alerts))

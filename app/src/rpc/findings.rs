@@ -2,6 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::ClusterId;
+use quorate_domain::clusters::expected::Queue;
 use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
@@ -44,6 +45,12 @@ calls! {
 
     /// Accepts the loss that a finding reports, and returns the remaining findings.
     admin fn accept_loss(id: ClusterId, code: FindingCode, subject: String) -> Vec<FindingStatus>;
+
+    /// Returns the folders that are marked as queues.
+    viewer fn cluster_queues(id: ClusterId) -> Vec<Queue>;
+
+    /// Marks a folder as a queue or removes the mark, and returns the remaining findings.
+    admin fn set_queue(id: ClusterId, queue: Queue, is_queue: bool) -> Vec<FindingStatus>;
 
     /// Returns the thresholds at which a cluster's findings are raised, and its metrics URL.
     viewer fn cluster_thresholds(id: ClusterId) -> FindingSettings;

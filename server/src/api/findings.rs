@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::clusters::expected::AcceptLoss;
+use quorate_domain::clusters::expected::{AcceptLoss, Queue};
+use quorate_domain::keys::Key;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus};
@@ -70,6 +71,60 @@ pub async fn accept_loss(
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
     state.console.monitoring.accept_loss(&permit, &request).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// List a cluster's queues
+///
+/// Returns the prefixes whose deleted keys are never reported as a loss. The list follows the caller's key rules.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/queues", tag = "monitoring", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = Vec<Queue>)))]
+pub async fn list_queues(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<Vec<Queue>>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.queues(&permit)?))
+}
+
+/// Mark a folder as a queue
+///
+/// Deletions under the prefix are no longer reported as a loss. An open loss of exactly this folder is accepted.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/queues", tag = "monitoring", params(("id" = ClusterId, Path)),
+    request_body = Queue, responses((status = 204)))]
+pub async fn mark_queue(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Body(queue): Body<Queue>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.monitoring.set_queue(&permit, &queue, true).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Query parameters that name a queue.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct QueueQuery {
+    /// The queue's key prefix.
+    pub prefix: Key,
+}
+
+/// Unmark a queue
+///
+/// Deletions under the prefix are reported again. Returns 404 if the prefix is not marked.
+#[utoipa::path(delete, path = "/api/v1/clusters/{id}/queues", tag = "monitoring",
+    params(("id" = ClusterId, Path), QueueQuery), responses((status = 204)))]
+pub async fn unmark_queue(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Params(query): Params<QueueQuery>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.monitoring.set_queue(&permit, &Queue { prefix: query.prefix }, false).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -83,6 +83,9 @@ enum CtlCommand {
     },
     /// Accept a loss as intended
     Accept(loss::AcceptArgs),
+    /// Mark folders whose deleted keys are no loss
+    #[command(subcommand)]
+    Queue(loss::QueueCommand),
     /// Silence alerts
     #[command(subcommand)]
     Silence(silence::SilenceCommand),
@@ -211,6 +214,7 @@ impl CtlCommand {
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
             Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
             Self::Accept(accept) => return accept.run(client, format).await,
+            Self::Queue(command) => return command.run(client, format).await,
             Self::Silence(command) => return command.run(client, format).await,
             Self::Logs(logs) => return logs.run(client, format).await,
             Self::SupportBundle { cluster, file } => return logs::support_bundle(client, format, &cluster, file).await,

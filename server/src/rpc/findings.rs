@@ -5,7 +5,7 @@ use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::findings::{ALERTS_PER_PAGE, AlertsPage, Calls};
 use quorate_core::act;
-use quorate_domain::clusters::expected::AcceptLoss;
+use quorate_domain::clusters::expected::{AcceptLoss, Queue};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
@@ -71,6 +71,17 @@ impl Calls for RequestContext {
     ) -> Result<Vec<FindingStatus>, Problem> {
         let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(id.clone())).await?;
         self.console.monitoring.accept_loss(&permit, &AcceptLoss { code, subject: Some(subject) }).await?;
+        self.cluster_findings(id).await
+    }
+
+    async fn cluster_queues(&self, id: ClusterId) -> Result<Vec<Queue>, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.monitoring.queues(&permit)?)
+    }
+
+    async fn set_queue(&self, id: ClusterId, queue: Queue, is_queue: bool) -> Result<Vec<FindingStatus>, Problem> {
+        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(id.clone())).await?;
+        self.console.monitoring.set_queue(&permit, &queue, is_queue).await?;
         self.cluster_findings(id).await
     }
 

@@ -1,5 +1,6 @@
 //! A cluster's findings and their buttons. The banner shows the warnings, and the overview has the advice.
 
+pub(super) mod queues;
 pub(super) mod thresholds;
 
 use super::capabilities::Capabilities;
@@ -36,7 +37,7 @@ pub(super) struct Findings {
 pub(super) fn render_key(status: &FindingStatus) -> impl std::hash::Hash + use<> {
     let finding = &status.finding;
     let fix = (finding.fix.clone(), finding.fix_params.as_ref().map(ToString::to_string));
-    (finding.title(), finding.evidence.clone(), status_label(status).1, fix)
+    (finding.title(), finding.subject.clone(), finding.evidence.clone(), status_label(status).1, fix)
 }
 
 /// The advice and the dismissed findings, both collapsed; nothing if there are none.
@@ -139,6 +140,7 @@ impl Findings {
         let mut buttons = vec![view! { {move || steps()} }.into_any()];
         buttons.extend(self.dismiss_button(status));
         buttons.extend(self.accept_loss_button(finding));
+        buttons.extend(queues::mark_button(self, finding));
         buttons.push(manual_link(finding.code.manual_section()));
         banner_row(memo(move || tone), heading, finding_text(finding), buttons)
     }
@@ -241,9 +243,7 @@ impl Findings {
             Ok(())
         });
         let effect = match code.policy().is_hazard {
-            true => {
-                "The present data becomes the expected data. Retention can then delete the backups from before the loss."
-            }
+            true => "This loss is no longer reported. Retention can then delete the backups from before the loss.",
             false => "The present state becomes the expected one, and the finding ends.",
         };
         let on_press = Callback::new(move |()| open.set(true));

@@ -87,7 +87,7 @@ impl Console {
         let notifications = Notifications::new(&context, ());
         let jobs = Jobs::new(context.clone());
         let monitoring =
-            Monitoring::new(&context, (&auth, &hosts, &clusters, &pki, &backups, &keys, &operations, &jobs));
+            Monitoring::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys, &operations, &jobs));
         Self {
             audit,
             auth,

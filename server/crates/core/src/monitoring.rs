@@ -16,7 +16,7 @@ mod losses;
 mod records;
 mod silences;
 
-use crate::audit::AuditDraft;
+use crate::audit::{Audit, AuditDraft};
 use crate::auth::Auth;
 use crate::backups::Backups;
 use crate::clusters::Clusters;
@@ -47,7 +47,7 @@ const MAX_ALERTS: u32 = 1000;
 const MAX_FLEET_FINDINGS: usize = 20;
 
 area! {
-    Monitoring { auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys, operations: Operations, jobs: Jobs }
+    Monitoring { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys, operations: Operations, jobs: Jobs }
     state {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
         clusters_taking_snapshots: watch::Sender<HashSet<ClusterId>>,
@@ -182,7 +182,15 @@ impl Monitoring {
         let visibility = permit.actor().rights.visible_clusters();
         let mut alerts = self.store.alerts(state, cluster, before, limit.clamp(1, MAX_ALERTS), &visibility).await?;
         let silences = self.store.silences(self.now()).await?;
+        let current = self.all_findings();
         for alert in &mut alerts {
+            // The stored alert lacks the name of the folder.
+            if alert.resolved_at.is_none()
+                && alert.finding.code == FindingCode::KeysDeleted
+                && let Some(status) = current.iter().find(|status| alert.is_about(status))
+            {
+                alert.finding = status.finding.clone();
+            }
             alert.silence = alert.silenced_by(&silences).map(|silence| silence.id.clone());
             alert.finding.hide_keys(visible_keys(&permit.actor().rights, alert.cluster.as_ref()));
         }

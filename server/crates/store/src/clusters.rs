@@ -3,7 +3,7 @@
 
 mod baselines;
 pub(crate) mod events;
-mod expected;
+pub(crate) mod expected;
 pub(crate) mod fleet;
 pub(crate) mod profiles;
 pub(crate) mod revision_samples;

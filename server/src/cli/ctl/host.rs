@@ -96,6 +96,6 @@ pub(super) async fn confirm_restore(client: &Client, format: Format, yes: bool) 
     format.show(&restored, "This console can now lock and reboot hosts.")
 }
 
-fn encode(text: &str) -> String {
+pub(super) fn encode(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }

@@ -1,11 +1,13 @@
-//! The command that accepts a loss.
+//! The commands that accept a loss, and that mark a folder as a queue.
 
 use super::change::ConfirmArgs;
 use super::client::Client;
-use super::failure::Failure;
+use super::failure::{Failure, Status};
+use super::host::encode;
 use super::print::Format;
 use super::{matching_findings, names, print};
-use clap::Args;
+use clap::{Args, Subcommand};
+use quorate_domain::clusters::expected::Queue;
 use serde_json::json;
 
 #[derive(Args)]
@@ -28,6 +30,13 @@ impl AcceptArgs {
             return Err(Failure::error(format!("{code} is not a loss, so it cannot be accepted.")));
         }
 
+        if findings.len() > 1 && findings[0].code.is_data_loss() {
+            let lines = findings.iter().map(|finding| format!("\n{}: {}", finding.subject, finding.problem));
+            let message =
+                format!("Several losses have the code {code}. Choose a --subject:{}", String::from_iter(lines));
+            return Err(Failure::new(Status::Usage, message));
+        }
+
         for finding in &findings {
             print::stderr(&format!("{}. {}", finding.title(), finding.evidence));
         }
@@ -40,7 +49,35 @@ impl AcceptArgs {
         confirm.prompt_for_confirmation(None)?;
 
         let id = names::cluster(client, &cluster).await?.id;
-        client.post_json(&format!("/clusters/{id}/accept-loss"), &json!({"code": code, "subject": subject})).await?;
+        for finding in &findings {
+            let request = json!({"code": code, "subject": finding.subject});
+            client.post_json(&format!("/clusters/{id}/accept-loss"), &request).await?;
+        }
         format.show(&findings, "The loss is accepted.")
+    }
+}
+
+#[derive(Subcommand)]
+pub(super) enum QueueCommand {
+    /// List the folders that are marked as queues
+    List { cluster: String },
+    /// Stop reporting deleted keys under a prefix, and accept an open loss of that folder
+    Mark { cluster: String, prefix: String },
+    /// Report deleted keys under a prefix again
+    Unmark { cluster: String, prefix: String },
+}
+
+impl QueueCommand {
+    pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
+        let (Self::List { cluster } | Self::Mark { cluster, .. } | Self::Unmark { cluster, .. }) = &self;
+        let path = format!("/clusters/{}/queues", names::cluster(client, cluster).await?.id);
+        match &self {
+            Self::List { .. } => {}
+            Self::Mark { prefix, .. } => _ = client.post_json(&path, &json!({"prefix": prefix})).await?,
+            Self::Unmark { prefix, .. } => client.delete(&format!("{path}?prefix={}", encode(prefix))).await?,
+        }
+
+        let queues: Vec<Queue> = client.get(&path).await?;
+        format.show(&queues, &print::table(["QUEUE"], queues.iter().map(|queue| [queue.prefix.to_string()])))
     }
 }

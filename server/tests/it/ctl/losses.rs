@@ -39,3 +39,16 @@ async fn soak_status_fails_after_members_were_removed_by_hand_until_that_is_acce
     until("the loss is accepted", async || evaluate().await && health().await["level"] == "healthy").await;
     ctl.run(0, "status orders").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_is_marked_listed_and_unmarked() {
+    let (app, etcd) = tokio::join!(App::with_users(), EtcdCluster::start(1));
+    let api = app.api_as(Role::Admin, true).await;
+    api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
+    let ctl = Ctl { url: format!("http://{}", app.address), token: api.token.clone() };
+
+    ctl.run(0, "queue mark orders /jobs/a&b/").await;
+    assert_eq!(ctl.json(0, "queue list orders").await, serde_json::json!([{"prefix": "/jobs/a&b/"}]));
+    assert_eq!(ctl.json(0, "queue unmark orders /jobs/a&b/").await, serde_json::json!([]));
+    assert_contains_all(&ctl.run(1, "queue unmark orders /jobs/a&b/").await.1, &["not marked"]);
+}

@@ -6,7 +6,7 @@ use crate::components::layout::Dialog;
 use crate::data::BoxedView;
 use crate::live::ClusterSignal;
 use crate::pages::cluster::actions::{offer, offer_list};
-use crate::pages::cluster::findings::thresholds;
+use crate::pages::cluster::findings::{queues, thresholds};
 use crate::pages::cluster::{notes, two_person_rule};
 use crate::session::Session;
 use leptos::prelude::*;
@@ -27,6 +27,9 @@ pub(super) fn panel(view: &ClusterSignal) -> Option<AnyView> {
         ));
         rows.push(row("Managed by…", "Names another tool that also manages this cluster.", notes::managed_by_dialog));
     }
+    if may(Action::ManageSnapshots) {
+        rows.push(row("Queues…", "Lists the folders whose deleted keys are not reported as a loss.", queues_dialog));
+    }
     if may(Action::RunDangerous) {
         rows.push(row(
             "Two-person rule…",
@@ -40,4 +43,9 @@ pub(super) fn panel(view: &ClusterSignal) -> Option<AnyView> {
 fn thresholds_dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     view! { <Dialog open=open title="Thresholds">{thresholds::editor(id, open)}</Dialog> }.boxed()
+}
+
+fn queues_dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    view! { <Dialog open=open title="Queues">{queues::editor(id, open)}</Dialog> }.boxed()
 }

@@ -8,6 +8,7 @@ use futures::{StreamExt, stream};
 use quorate_domain::backups::before_loss::BackupsBeforeLoss;
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::clusters::expected::{DataLoss, Expected};
+use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::Finding;
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
 use quorate_store::SnapshotFilter;
@@ -46,17 +47,39 @@ impl Backups {
         self.clusters.expected(cluster, Expected::intact_until)
     }
 
-    pub(crate) async fn backups_before(&self, id: &ClusterId, loss: &DataLoss) -> Result<BackupsBeforeLoss, CoreError> {
+    /// Like [`Self::intact_until`], but also with the time before each later loss.
+    pub(super) async fn intact_times(&self, cluster: &ClusterId) -> Vec<Timestamp> {
+        self.intact_until(cluster).await;
+        self.clusters.expected(cluster, Expected::intact_times)
+    }
+
+    /// The cluster's open losses of data, each with the backups that have that data.
+    pub(crate) async fn data_losses(&self, id: &ClusterId) -> Result<Vec<(DataLoss, BackupsBeforeLoss)>, CoreError> {
+        let mut losses = self.clusters.expected(id, Expected::losses).data_losses;
+        let Some(first) = losses.iter().map(|(loss, _)| loss.before.at).min() else { return Ok(losses) };
+
         let filter =
             SnapshotFilter { cluster: Some(id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
         let (snapshots, windows) = (self.store.snapshots(&filter, u32::MAX).await?, self.restore_windows(id).await?);
+        for (loss, backups) in &mut losses {
+            let vault = match BackupsBeforeLoss::new(loss, first, &snapshots, &windows, &[]).snapshot {
+                Some(snapshot) => Some(self.vault_row(&snapshot.vault).await?.vault),
+                None => None,
+            };
+            *backups = BackupsBeforeLoss::new(loss, first, &snapshots, &windows, vault.as_slice());
+        }
+        Ok(losses)
+    }
 
-        let kept = BackupsBeforeLoss::new(loss, &snapshots, &windows, &[]).snapshot;
-        let vault = match kept {
-            Some(snapshot) => Some(self.vault_row(&snapshot.vault).await?.vault),
-            None => None,
-        };
-        Ok(BackupsBeforeLoss::new(loss, &snapshots, &windows, vault.as_slice()))
+    pub(crate) async fn set_queue(
+        &self,
+        cluster: &ClusterId,
+        prefix: &Key,
+        is_queue: bool,
+        draft: AuditDraft,
+    ) -> Result<(), CoreError> {
+        self.rewrite_manifests(self.clusters.set_queue(cluster, prefix, is_queue, draft).await?);
+        Ok(())
     }
 
     pub(crate) async fn accept_losses(

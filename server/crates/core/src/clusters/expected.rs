@@ -1,6 +1,7 @@
 //! Keeps each cluster's record of what it should be, and decides when to compare the cluster with it.
 //! `domain::clusters::expected` has the rules. An idle cluster causes no request.
 
+mod leased;
 mod reader;
 mod reading;
 
@@ -10,12 +11,13 @@ use crate::error::CoreError;
 use crate::live::intervals_between_checks;
 use quorate_domain::backups::protection::is_comparable;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::expected::{Expected, Observed, has_comparable_data};
+use quorate_domain::clusters::expected::{Expected, Observed, OwnDeletion, has_comparable_data};
+use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
-use quorate_domain::{ClusterId, SnapshotId, Timestamp};
-use std::collections::HashMap;
+use quorate_domain::{ClusterId, Problem, SnapshotId, Timestamp};
+use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -25,6 +27,11 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a record that has only a newer revision may stay in memory.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// A user's deletion is registered before it is sent, and has been applied after this time.
+const DELETION_TIME: Duration = Duration::from_secs(30);
+const MAX_OWN_DELETIONS: usize = 10_000;
+
+type RecordChange<'a> = Box<dyn FnOnce(&mut Expected) -> Result<(), Problem> + Send + 'a>;
 
 #[derive(Default)]
 pub(super) struct ExpectedStates(Mutex<HashMap<ClusterId, Arc<Tracker>>>);
@@ -34,7 +41,8 @@ struct Tracker {
     /// Changed only while `schedule` is locked.
     record: watch::Sender<Expected>,
     schedule: tokio::sync::Mutex<Schedule>,
-    own_deletions: AtomicU64,
+    /// Oldest first.
+    own_deletions: Mutex<VecDeque<(Instant, OwnDeletion)>>,
     is_requested: AtomicBool,
 }
 
@@ -59,13 +67,24 @@ fn fingerprint(view: &ClusterView) -> u64 {
 
 /// Whether a crash must not lose the change.
 fn differs_materially(a: &Expected, b: &Expected) -> bool {
-    let keys = |record: &Expected| record.data.as_ref().map(|data| data.count.keys);
-    (keys(a), a.operations_seen) != (keys(b), b.operations_seen)
-        || (&a.tolerance, &a.patroni) != (&b.tolerance, &b.patroni)
-        || (&a.data_loss, &a.later_loss) != (&b.data_loss, &b.later_loss)
+    let failing_since = |record: &Expected| record.failure.as_ref().map(|failure| failure.since);
+    (a.data.is_some(), a.operations_seen, failing_since(a)) != (b.data.is_some(), b.operations_seen, failing_since(b))
+        || (&a.tolerance, &a.patroni, &a.data_losses) != (&b.tolerance, &b.patroni, &b.data_losses)
 }
 
 impl Tracker {
+    fn own_deletions(&self) -> MutexGuard<'_, VecDeque<(Instant, OwnDeletion)>> {
+        self.own_deletions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the users' deletions, and forgets those that were applied before `started`.
+    fn take_own_deletions(&self, started: Instant) -> Vec<OwnDeletion> {
+        let mut deletions = self.own_deletions();
+        let all = deletions.iter().map(|(_, deletion)| deletion.clone()).collect();
+        deletions.retain(|(at, _)| *at + DELETION_TIME > started);
+        all
+    }
+
     fn is_due(&self, view: &ClusterView, interval: Duration, now: Timestamp) -> bool {
         let Ok(mut schedule) = self.schedule.try_lock() else { return false };
         if !is_comparable(view) {
@@ -74,8 +93,7 @@ impl Tracker {
             return false;
         }
 
-        let has_lasted =
-            || self.record.borrow().tolerance.as_ref().and_then(|t| t.due_at()).is_some_and(|at| at <= now);
+        let has_lasted = || self.record.borrow().due_at().is_some_and(|at| at <= now);
         self.is_requested.swap(false, Ordering::Relaxed)
             || (schedule.compared_at.is_none_or(|at| at.elapsed() >= interval)
                 && (schedule.compared != Some(fingerprint(view)) || has_lasted()))
@@ -111,8 +129,13 @@ impl Clusters {
         self.trackers().get(id).inspect(|tracker| tracker.is_requested.store(true, Ordering::Relaxed));
     }
 
-    pub(crate) fn count_own_deletions(&self, id: &ClusterId, keys: u64) {
-        self.tracker(id).own_deletions.fetch_add(keys, Ordering::Relaxed);
+    pub(crate) fn register_own_deletion(&self, id: &ClusterId, key: Key) {
+        let tracker = self.tracker(id);
+        let mut deletions = tracker.own_deletions();
+        if deletions.len() >= MAX_OWN_DELETIONS {
+            deletions.pop_front();
+        }
+        deletions.push_back((Instant::now(), OwnDeletion::Key(key)));
     }
 
     pub(crate) fn clusters_due_for_comparison(&self) -> Result<Vec<ClusterId>, CoreError> {
@@ -140,7 +163,8 @@ impl Clusters {
         let tracker = self.tracker(id);
         let mut schedule = tracker.schedule.lock().await;
         let mut known = tracker.record.borrow().clone();
-        (schedule.compared, schedule.compared_at) = (None, Some(Instant::now()));
+        let started = Instant::now();
+        (schedule.compared, schedule.compared_at) = (None, Some(started));
 
         let operations = self.store.own_operations(id, known.operations_seen).await?;
         if operations.last().is_some_and(|last| !last.state.is_unfinished()) && known.tolerance.is_some() {
@@ -148,22 +172,27 @@ impl Clusters {
         }
         let Ok(view) = self.latest_view(id) else { return Ok(Vec::new()) };
         let now = self.backup_clock().now();
-        let mut observed = Observed { view: &view, operations: &operations, data: None, own_deletions: 0, now };
+        let observed =
+            Observed { view: &view, operations: &operations, data: None, error: None, own_deletions: &[], now };
 
         let has_data = has_comparable_data(&view, &operations);
-        let reading = match has_data {
+        let result = match has_data {
             true => schedule.reader.read(self.live()?.voter_clients(id), &mut known, observed, is_routine).await,
-            false => None,
+            false => Ok(None),
         };
+        let error = result.as_ref().err().map(ToString::to_string);
+        let reading = result.ok().flatten();
+        let error = error.or_else(|| reading.as_ref().and(schedule.reader.census_error.clone()));
         // An operation that has started or ended meanwhile may be only partly in the reading.
         if operations != self.store.own_operations(id, known.operations_seen).await? {
             return Ok(Vec::new());
         }
-        (observed.data, observed.own_deletions) = (reading.as_ref(), tracker.own_deletions.swap(0, Ordering::Relaxed));
-        let next = known.compare(&observed);
+        let own_deletions = tracker.take_own_deletions(started);
+        let (data, error) = (reading.as_ref(), error.as_deref());
+        let next = known.compare(&Observed { data, error, own_deletions: &own_deletions, ..observed });
 
         // The record is published before it is stored, so that a full disk hides no loss.
-        schedule.has_unsaved_change |= !is_routine || differs_materially(&known, &next);
+        schedule.has_unsaved_change |= !is_routine || !own_deletions.is_empty() || differs_materially(&known, &next);
         tracker.record.send_replace(next.clone());
         if !schedule.has_unsaved_change && schedule.saved_at.is_some_and(|at| at.elapsed() < SAVE_INTERVAL) {
             return Ok(Vec::new());
@@ -171,8 +200,8 @@ impl Clusters {
 
         let mut tx = self.store.begin().await?;
         tx.set_expected_state(id, &next).await?;
-        let marked = match &next.data_loss {
-            Some(loss) => tx.set_snapshots_after_loss(id, loss.before.at, true).await?,
+        let marked = match next.lost_after() {
+            Some(at) => tx.set_snapshots_after_loss(id, at, true).await?,
             None => Vec::new(),
         };
         tx.commit().await?;
@@ -180,33 +209,62 @@ impl Clusters {
         // The last changes before a quiet period still need their census. And a view from before the reading could come
         // back, as that of an emptied cluster.
         let polled = view.leader_member().and_then(|leader| Some(leader.status.as_ref()?.revision.0));
-        let is_complete = reading.is_some_and(|read| read.census.is_some() && Some(read.revision) == polled)
+        let is_complete = reading
+            .is_some_and(|read| Some(read.revision) == polled && schedule.reader.has_listed(&read))
             || schedule.reader.is_denied();
         schedule.compared = is_complete.then(|| fingerprint(&view));
         (schedule.saved_at, schedule.has_unsaved_change) = (Some(Instant::now()), false);
         Ok(marked)
     }
 
-    /// Makes the state that `findings` report the expected one. Returns the snapshots that are no longer marked.
+    /// Makes the state that `findings` report the expected one. Returns the snapshots whose mark may have changed.
     pub(crate) async fn accept_losses(
         &self,
         id: &ClusterId,
         findings: &[Finding],
         draft: AuditDraft,
     ) -> Result<Vec<SnapshotId>, CoreError> {
+        let volumes = findings.iter().filter(|finding| finding.code == FindingCode::VolumeLost);
+        let members: Vec<&str> = volumes.map(|finding| finding.subject.as_str()).collect();
+        let accept = |record: &mut Expected| {
+            findings.iter().for_each(|finding| record.accept(finding.code, &finding.subject));
+            Ok(())
+        };
+        self.change_record(id, Box::new(accept), &members, draft).await
+    }
+
+    /// Marks a prefix as a queue, or removes the mark. Returns the snapshots whose mark may have changed.
+    pub(crate) async fn set_queue(
+        &self,
+        id: &ClusterId,
+        prefix: &Key,
+        is_queue: bool,
+        draft: AuditDraft,
+    ) -> Result<Vec<SnapshotId>, CoreError> {
+        self.change_record(id, Box::new(|record: &mut Expected| record.set_queue(prefix, is_queue)), &[], draft).await
+    }
+
+    async fn change_record(
+        &self,
+        id: &ClusterId,
+        change: RecordChange<'_>,
+        accepted_volumes: &[&str],
+        draft: AuditDraft,
+    ) -> Result<Vec<SnapshotId>, CoreError> {
         let tracker = self.tracker(id);
         let _schedule = tracker.schedule.lock().await;
-        let (mut record, mut unmarked) = (tracker.record.borrow().clone(), Vec::new());
+        let (mut record, mut snapshots) = (tracker.record.borrow().clone(), Vec::new());
+        let open = record.data_losses.len();
+        change(&mut record)?;
 
         let mut tx = self.store.begin().await?;
-        for Finding { code, subject, .. } in findings {
-            record.accept(*code, subject);
-            match code {
-                FindingCode::VolumeLost => tx.accept_lost_volume(id, subject).await?,
-                FindingCode::DataLost | FindingCode::KeysDeleted => {
-                    unmarked = tx.set_snapshots_after_loss(id, Timestamp(0), false).await?;
-                }
-                _ => {}
+        for member in accepted_volumes {
+            tx.accept_lost_volume(id, member).await?;
+        }
+        if record.data_losses.len() < open {
+            snapshots = tx.set_snapshots_after_loss(id, Timestamp(0), false).await?;
+            if let Some(at) = record.lost_after() {
+                tx.set_snapshots_after_loss(id, at, true).await?;
             }
         }
         tx.set_expected_state(id, &record).await?;
@@ -215,6 +273,6 @@ impl Clusters {
 
         tracker.record.send_replace(record);
         tracker.is_requested.store(true, Ordering::Relaxed);
-        Ok(unmarked)
+        Ok(snapshots)
     }
 }

@@ -218,12 +218,16 @@ async fn backup_hides_the_sampled_key_names_and_a_restore_brings_them_back() {
     old.put_many(PREFIX, 200, quorate_etcd::PutLease::None).await;
     until_some(SETTLE_TIMEOUT, "the keys are sampled", async || {
         old.losses().await;
-        old.store.expected_states().await.unwrap().pop().filter(|(_, record)| record.witnesses().count() == 32)
+        old.store.expected_states().await.unwrap().pop().filter(|(_, record)| record.witnesses().len() >= 16)
     })
     .await;
     old.console.stop().await;
     let records = old.store.expected_states().await.unwrap();
     assert!(serde_json::to_string(&records).unwrap().contains(PREFIX));
+    for file in ["quorate.db", "quorate.db-wal"] {
+        let bytes = std::fs::read(old.dir.path().join(file)).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("/customers/"), "{file}");
+    }
 
     let backup = old.console.backups.create_database_backup().await.unwrap();
     let bytes = std::fs::read(backup.path()).unwrap();

@@ -1,13 +1,16 @@
 //! Losses of a real cluster behind the console's back, and the backups from before them.
 
+mod loads;
+
 use crate::support::snapshots::hourly;
 use crate::support::{Fixture, HOUR, MINUTE};
 use quorate_core::Actor;
 use quorate_domain::ProblemKind;
 use quorate_domain::backups::before_loss::latest;
 use quorate_domain::backups::snapshots::{Manifest, Snapshot};
-use quorate_domain::clusters::expected::AcceptLoss;
+use quorate_domain::clusters::expected::{AcceptLoss, Queue};
 use quorate_domain::clusters::{ClusterView, HealthLevel};
+use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode as Code, Severity};
 use quorate_etcd::{GuardedTxn, PutLease, RangeEnd, Write};
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
@@ -33,13 +36,19 @@ impl Fixture {
         self.clock.advance(1);
         until(SETTLE_TIMEOUT, "the comparison reads the keys", async || {
             let is_current = self.console.backups.intact_until(&self.id).await == Some(self.console.now());
-            is_current || self.store.expected_states().await.unwrap().iter().any(|(_, own)| own.data_loss.is_some())
+            is_current || self.store.expected_states().await.unwrap().iter().any(|(_, own)| own.lost_after().is_some())
         })
         .await;
         self.console.monitoring.refresh().await.unwrap();
 
         let statuses = self.console.monitoring.cluster_findings(&self.permit().await).unwrap();
         statuses.into_iter().map(|status| status.finding).filter(|finding| finding.code.policy().is_loss).collect()
+    }
+
+    pub async fn let_keys_last(&self) {
+        self.losses().await;
+        self.clock.advance(5 * MINUTE);
+        self.losses().await;
     }
 
     async fn wait_for_loss(&self, code: Code) -> Finding {
@@ -118,17 +127,19 @@ async fn assert_only_foreign_deletions_are_a_loss(version: &str) {
     fixture.put_many("/config/", 20, PutLease::None).await;
     assert_eq!(fixture.losses().await, []);
 
-    // These keys are newer than the last routine census.
     fixture.put_many("/app/", 150, PutLease::None).await;
-    assert_eq!(fixture.losses().await, []);
+    fixture.let_keys_last().await;
+    let (_, record) = fixture.store.expected_states().await.unwrap().remove(0);
+    assert_eq!(record.data.unwrap().listed, 170, "the leased keys are not listed again");
     fixture.etcd.client(0).revoke_lease(lease, SETTLE_TIMEOUT).await.unwrap();
     assert_eq!(fixture.losses().await, []);
 
     fixture.delete_prefix("/app/").await;
     let finding = fixture.wait_for_loss(Code::KeysDeleted).await;
-    assert!(finding.evidence.contains("Of 170 keys without a lease, 20 remained"), "{finding:?}");
+    assert!(finding.evidence.contains("Of 150 keys without a lease in “/app/”, 0 remained"), "{finding:?}");
     fixture.put_many("/app/", 150, PutLease::None).await;
     assert_eq!(fixture.losses().await, []);
+    fixture.let_keys_last().await;
 
     let actor = Actor::cli();
     fixture.start(&actor, &fixture.plan_delete(&actor).await, "").await.unwrap();
@@ -149,6 +160,43 @@ async fn soak_only_foreign_deletions_are_a_loss_on_the_latest_releases() {
     for version in &quorate_domain::etcd::version::LATEST_RELEASES[2..] {
         assert_only_foreign_deletions_are_a_loss(&version.to_string()).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_loss_keeps_its_snapshot_and_is_accepted_by_itself() {
+    let fixture = Fixture::with_data(1, 0).await;
+    fixture.put_many("/config/", 10, PutLease::None).await;
+    fixture.create_schedule(hourly(fixture.vault().await.id, 1)).await.unwrap();
+    let mut kept = Vec::new();
+    for folder in ["/first/", "/second/"] {
+        fixture.put_many(folder, 30, PutLease::None).await;
+        fixture.let_keys_last().await;
+        kept.insert(0, fixture.run_schedule(kept.len() + 1).await.remove(0).id);
+        fixture.clock.advance(1);
+        fixture.delete_prefix(folder).await;
+        until(SETTLE_TIMEOUT, "the loss is reported", async || fixture.losses().await.len() == kept.len()).await;
+    }
+
+    // Without their holds, only the open losses keep the snapshots.
+    fixture.run_schedule(3).await;
+    fixture.wait_for_snapshot_rows("both are held", |rows| rows[1..].iter().all(|row| row.hold.is_some())).await;
+    for id in &kept {
+        fixture.console.backups.release_snapshot(&fixture.permit().await, id).await.unwrap();
+    }
+    let rows = fixture.run_schedule(3).await;
+    assert_eq!([&rows[1].id, &rows[2].id], [&kept[0], &kept[1]]);
+
+    fixture.accept(Code::KeysDeleted).await.unwrap();
+    let (remaining, queue) = (fixture.losses().await, Queue { prefix: Key::raw("/second/") });
+    assert_eq!(Vec::from_iter(remaining.iter().flat_map(|finding| &finding.keys)), [&queue.prefix]);
+    let rows = fixture.run_schedule(2).await;
+    assert_eq!((rows[0].after_loss, rows[1].after_loss, &rows[1].id), (true, false, &kept[0]));
+
+    fixture.console.monitoring.set_queue(&fixture.permit().await, &queue, true).await.unwrap();
+    assert_eq!((fixture.losses().await, fixture.audit_details("cluster.mark_queue").await.len()), (Vec::new(), 1));
+    let fixture = fixture.restart().await;
+    fixture.wait_until_healthy(1).await;
+    assert_eq!(fixture.console.monitoring.queues(&fixture.permit().await).unwrap(), [queue]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -423,7 +423,7 @@ async fn soak_base_snapshot_waits_for_a_restore_without_failing() {
 async fn soak_retention_keeps_the_log_that_can_undo_a_mass_deletion() {
     let fixture = continuous_backup_fixture().await;
     fixture.put_many("/app/", 200, quorate_etcd::PutLease::None).await;
-    assert_eq!(fixture.losses().await, []);
+    fixture.let_keys_last().await;
 
     // The console cannot tell the deletion from the write after it.
     fixture.console.stop().await;

@@ -18,23 +18,27 @@ pub struct BackupsBeforeLoss {
     pub can_undo: bool,
 }
 
-impl Snapshot {
-    /// Whether the snapshot is known to have the cluster's data. `until` is `None` before the first comparison.
-    pub fn is_before_loss(&self, until: Option<Timestamp>) -> bool {
-        !self.after_loss && until.is_none_or(|until| self.at <= until)
-    }
-}
-
 /// The snapshots that retention keeps whatever their age. `snapshots` are good, and sorted newest first.
-pub fn always_kept(snapshots: &[Snapshot], intact_until: Option<Timestamp>) -> Vec<&Snapshot> {
+pub fn always_kept<'a>(snapshots: &'a [Snapshot], intact_times: &[Timestamp]) -> Vec<&'a Snapshot> {
     let newest = |is_wanted: &dyn Fn(&Snapshot) -> bool| {
-        let mut wanted = snapshots.iter().filter(|snapshot| is_wanted(snapshot));
-        [wanted.clone().next(), wanted.find(|snapshot| snapshot.is_before_loss(intact_until))]
+        let wanted = Vec::from_iter(snapshots.iter().filter(|snapshot| is_wanted(snapshot)));
+        wanted.first().copied().into_iter().chain(last_before_each(&wanted, intact_times))
     };
 
     // A file with a valid checksum can still fail to restore.
     let verified = newest(&|snapshot| snapshot.content.is_some());
-    [newest(&|_| true), verified, newest(&Snapshot::counts_as_backup)].into_iter().flatten().flatten().collect()
+    [newest(&|_| true), verified, newest(&Snapshot::counts_as_backup)].into_iter().flatten().collect()
+}
+
+/// For each of `times`, the newest of `snapshots` up to then, and the newest that no earlier loss has touched.
+/// `snapshots` are sorted newest first, and `times` are empty before the first comparison.
+pub fn last_before_each<'a>(snapshots: &[&'a Snapshot], times: &[Timestamp]) -> Vec<&'a Snapshot> {
+    let last_before = |until: &Timestamp| {
+        let mut earlier = snapshots.iter().copied().filter(|snapshot| snapshot.at <= *until);
+        [earlier.clone().next(), earlier.find(|snapshot| !snapshot.after_loss)]
+    };
+    let times = if times.is_empty() { &[Timestamp(i64::MAX)] } else { times };
+    times.iter().flat_map(last_before).flatten().collect()
 }
 
 /// The snapshot that `latest` means. If the newest one was taken after a loss, the error has it and the last one from
@@ -50,9 +54,17 @@ pub fn latest(snapshots: &[Snapshot]) -> Result<Option<&Snapshot>, [&Snapshot; 2
 }
 
 impl BackupsBeforeLoss {
-    /// `snapshots` are sorted newest first, and `windows` oldest first.
-    pub fn new(loss: &DataLoss, snapshots: &[Snapshot], windows: &[RestoreWindow], vaults: &[Vault]) -> Self {
-        let snapshot = snapshots.iter().find(|row| row.counts_as_backup() && row.is_before_loss(Some(loss.before.at)));
+    /// `snapshots` are sorted newest first, and `windows` oldest first. `first` is the time before the first open loss.
+    pub fn new(
+        loss: &DataLoss,
+        first: Timestamp,
+        snapshots: &[Snapshot],
+        windows: &[RestoreWindow],
+        vaults: &[Vault],
+    ) -> Self {
+        // The data of a later loss is only in the snapshots from after the first.
+        let has_data = |row: &Snapshot| row.at <= loss.before.at && (!row.after_loss || row.at > first);
+        let snapshot = snapshots.iter().find(|row| row.counts_as_backup() && has_data(row));
         let vault = snapshot.and_then(|snapshot| vaults.iter().find(|vault| vault.id == snapshot.vault));
 
         // A new history reuses the revisions, so the time selects the window.
@@ -101,13 +113,20 @@ mod tests {
     }
 
     fn kept(snapshots: &[Snapshot], until: Option<i64>) -> Vec<i64> {
-        let times = always_kept(snapshots, until.map(Timestamp)).into_iter().map(|snapshot| snapshot.at.0);
+        let times = always_kept(snapshots, until.map(Timestamp).as_slice()).into_iter().map(|snapshot| snapshot.at.0);
         times.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
 
     fn loss(kind: DataLossKind) -> DataLoss {
         let count = |revision, at| KeyCount { keys: 0, revision, at: Timestamp(at) };
-        DataLoss { kind, before: count(20, 2), after: count(30, 4), witnesses: Vec::new() }
+        DataLoss {
+            number: 1,
+            kind,
+            folder: Default::default(),
+            before: count(20, 2),
+            after: count(30, 4),
+            witnesses: Vec::new(),
+        }
     }
 
     #[test]
@@ -121,6 +140,17 @@ mod tests {
         all[1].discarded = true;
         all[3].content = Some(ContentSummary { keys: JsonU64(1), digest: String::new() });
         assert_eq!(kept(&all, Some(9)), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn each_loss_keeps_and_offers_the_last_snapshot_with_its_data() {
+        let mut all = snapshots();
+        all[..3].iter_mut().for_each(|snapshot| snapshot.after_loss = true);
+        let kept = last_before_each(&Vec::from_iter(&all), &[Timestamp(1), Timestamp(2)]);
+        assert_eq!(Vec::from_iter(kept.iter().map(|snapshot| snapshot.at.0)), [1, 1, 2, 1]);
+
+        let offered = |first| BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), Timestamp(first), &all, &[], &[]);
+        assert_eq!([1, 2].map(|first| offered(first).snapshot.unwrap().at.0), [2, 1]);
     }
 
     #[test]
@@ -144,7 +174,7 @@ mod tests {
                 from_time: Timestamp(from),
                 to_time: Timestamp(9),
             };
-            let backups = BackupsBeforeLoss::new(&loss(kind), &snapshots(), &[window], &[]);
+            let backups = BackupsBeforeLoss::new(&loss(kind), Timestamp(2), &snapshots(), &[window], &[]);
             assert_eq!(backups.snapshot.unwrap().at, Timestamp(2));
             (backups.timeline.is_some(), backups.can_undo)
         };
@@ -160,7 +190,7 @@ mod tests {
     fn full_storage_is_named_as_a_threat() {
         let threat = |budget| {
             let vault = Vault { budget: Some(JsonU64(budget)), used: JsonU64(40), ..fixtures::vault() };
-            BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), &snapshots(), &[], &[vault]).threat
+            BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), Timestamp(2), &snapshots(), &[], &[vault]).threat
         };
 
         assert_eq!(threat(50), None);

@@ -3,22 +3,34 @@
 //! The record follows lasting growth and the console's own operations by itself. It follows a loss only when a person
 //! accepts that.
 
+mod census;
 mod data;
+mod folder;
+mod loss;
+mod own;
 #[cfg(test)]
 mod tests;
 mod tolerance;
 
-pub use data::{Census, DataLoss, DataLossKind, DataReading, ExpectedData, KeyCount, RaftLog, Witness};
+pub use census::Census;
+pub use data::{DataReading, ExpectedData, KeyCount, RaftLog, Witness};
+pub use loss::{DataLoss, DataLossKind};
+pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
 pub use tolerance::{ExpectedTolerance, ExpectedVoter};
 
 use super::baseline::VolumeChange;
 use super::{CORRUPT, ClusterView};
-use crate::Timestamp;
+use crate::backups::before_loss::BackupsBeforeLoss;
 use crate::backups::protection::is_comparable;
+use crate::keys::Key;
 use crate::monitoring::findings::{FindingCode, Severity};
-use crate::operations::{OperationKind as Kind, OperationState, Replaces};
+use crate::{Problem, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Each open loss is a finding, and keeps a snapshot.
+const MAX_OPEN_LOSSES: usize = 20;
+const MAX_QUEUES: usize = 100;
 
 /// The stored record of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,23 +38,26 @@ use std::collections::BTreeMap;
 pub struct Expected {
     /// The operations up to this sequence number have ended, and the record reflects them.
     pub operations_seen: i64,
+    /// The later operations that have ended behind an unfinished one. The record of the data reflects them.
+    operations_followed: Vec<i64>,
     pub tolerance: Option<ExpectedTolerance>,
     pub data: Option<ExpectedData>,
-    pub data_loss: Option<DataLoss>,
-    /// Another loss while `data_loss` was open. It is reported once the first is repaired.
-    pub later_loss: Option<DataLoss>,
+    /// Oldest first.
+    pub data_losses: Vec<DataLoss>,
+    last_loss_number: u64,
+    /// The prefixes whose keys are never counted.
+    pub queues: BTreeSet<Key>,
+    pub failure: Option<ComparisonFailure>,
     /// The key prefix of each Patroni cluster that had a leader, and since when it has none.
     pub patroni: BTreeMap<String, Option<Timestamp>>,
 }
 
-/// An operation of the console on the cluster.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct OwnOperation {
-    pub seq: i64,
-    pub kind: Kind,
-    pub state: OperationState,
-    /// Its source is a snapshot that does not have a loss itself.
-    pub restores_intact_snapshot: bool,
+/// Each attempt to read the keys has failed, from `since` to `until`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ComparisonFailure {
+    pub since: Timestamp,
+    pub until: Timestamp,
+    pub error: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,22 +76,25 @@ pub struct Observed<'a> {
     pub operations: &'a [OwnOperation],
     /// `None` if the keys were not read.
     pub data: Option<&'a DataReading>,
-    /// The keys that users have deleted one by one through the console since the last comparison.
-    pub own_deletions: u64,
+    /// Why the keys could not be read.
+    pub error: Option<&'a str>,
+    /// The keys that users have lately deleted one by one through the console.
+    pub own_deletions: &'a [OwnDeletion],
     /// A time just before the keys were read.
     pub now: Timestamp,
 }
 
 /// What a cluster lacks, and the backups that could bring its data back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Losses {
-    pub data: Option<DataLoss>,
+    pub data_losses: Vec<(DataLoss, BackupsBeforeLoss)>,
+    pub failure: Option<ComparisonFailure>,
     pub tolerance: Option<ExpectedTolerance>,
     /// By member name. An inspection notices these; see [`super::baseline::Baseline::followed_by`].
     pub volumes: Vec<(String, VolumeChange)>,
     /// The key prefix of each Patroni cluster without a leader, and since when.
     pub patroni: Vec<(String, Timestamp)>,
-    pub backups: crate::backups::before_loss::BackupsBeforeLoss,
 }
 
 /// The worst loss of a cluster that is neither repaired nor accepted.
@@ -96,24 +114,18 @@ pub struct LossSummary {
 pub struct AcceptLoss {
     /// The finding: `data_lost`, `keys_deleted`, `tolerance_lost`, `volume_lost` or `patroni_leader_lost`.
     pub code: FindingCode,
-    /// The finding's subject; null for all findings with the code.
+    /// The finding's subject. Null accepts only the oldest `data_lost` or `keys_deleted`, and all findings of another code.
     #[serde(default)]
     pub subject: Option<String>,
 }
 
-impl OwnOperation {
-    fn has_taken_effect(&self) -> bool {
-        matches!(self.state, OperationState::Done | OperationState::FinishedManually)
-    }
-
-    /// A repair of corruption chooses one member's data for all.
-    fn replaces_data(&self) -> bool {
-        self.kind.replaces() == Replaces::Data || self.kind == Kind::RepairCorruption
-    }
-
-    fn changes_keys(&self) -> bool {
-        self.kind.replaces() == Replaces::Keys
-    }
+/// A folder whose keys come and go, so that their deletion is no loss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Queue {
+    /// Key prefix, such as `/jobs/`.
+    pub prefix: Key,
 }
 
 /// Whether the members' keys can be taken for the cluster's data.
@@ -124,10 +136,28 @@ pub fn has_comparable_data(view: &ClusterView, operations: &[OwnOperation]) -> b
 }
 
 impl Expected {
+    /// Reads a stored record of any release.
+    pub fn from_json(json: &str) -> serde_json::Result<Self> {
+        #[derive(Deserialize)]
+        struct TwoLosses {
+            data_loss: Option<DataLoss>,
+            later_loss: Option<DataLoss>,
+        }
+
+        let (mut record, old): (Self, TwoLosses) = (serde_json::from_str(json)?, serde_json::from_str(json)?);
+        record.data_losses.extend(old.data_loss);
+        old.later_loss.into_iter().for_each(|loss| record.open(loss));
+        Ok(record)
+    }
+
     /// Compares the cluster with this record, and returns the next record, which holds the losses.
     #[must_use]
     pub fn compare(&self, observed: &Observed<'_>) -> Self {
         let mut next = self.clone();
+        next.failure = observed.error.map(|error| {
+            let since = self.failure.as_ref().map_or(observed.now, |failure| failure.since);
+            ComparisonFailure { since, until: observed.now, error: error.to_owned() }
+        });
         if !is_comparable(observed.view) {
             return next;
         }
@@ -145,39 +175,58 @@ impl Expected {
     }
 
     fn follow_own_changes(&mut self, observed: &Observed<'_>) {
-        for operation in observed.operations.iter().filter(|own| own.replaces_data() && own.has_taken_effect()) {
+        let followed = std::mem::take(&mut self.operations_followed);
+        let operations = observed.operations.iter().filter(|own| !followed.contains(&own.seq));
+        for operation in operations.clone().filter(|own| own.replaces_data() && own.has_taken_effect()) {
             self.data = None;
-            if operation.restores_intact_snapshot {
-                (self.data_loss, self.later_loss) = (None, None);
+            if let Some(snapshot) = operation.restores {
+                self.follow_restore(snapshot);
             }
         }
-
         if let Some(data) = &mut self.data {
-            let is_ours = observed.operations.iter().any(OwnOperation::changes_keys);
-            data.excuse_deletions(if is_ours { u64::MAX } else { observed.own_deletions });
+            let deletions = operations.filter_map(|own| own.deletes.as_ref());
+            deletions.chain(observed.own_deletions).for_each(|deletion| data.excuse(deletion));
         }
+
+        let ended = observed.operations.iter().filter(|own| !own.state.is_unfinished());
+        self.operations_followed = ended.map(|own| own.seq).filter(|seq| *seq > self.operations_seen).collect();
+    }
+
+    /// Ends the losses whose findings offer such a snapshot. The others end if their keys are back.
+    fn follow_restore(&mut self, snapshot: RestoredSnapshot) {
+        let times: Vec<Timestamp> = self.data_losses.iter().map(|loss| loss.before.at).collect();
+        self.data_losses.retain(|loss| match times.iter().filter(|at| **at < loss.before.at).max() {
+            Some(earlier) => snapshot.at <= *earlier || snapshot.at > loss.before.at,
+            None => snapshot.after_loss,
+        });
     }
 
     fn compare_data(&mut self, reading: &DataReading, observed: &Observed<'_>) {
         let has_written_keys = observed.operations.iter().any(OwnOperation::changes_keys);
-        let (data, mut loss) = data::compare(self.data.as_ref(), reading, observed.now);
-        let counts = self.data.as_ref().zip(data.as_ref()).map(|(before, after)| (before.count, after.count));
+        let open = self.data_losses.len();
+        self.data_losses.retain(|loss| !loss.is_repaired(reading, has_written_keys));
+        let is_repair = self.data_losses.len() < open;
+
+        let (data, losses) = data::compare(self.data.as_ref(), reading, &mut self.data_losses, observed.now);
         self.data = data;
+        // A restore by hand changes the history again, which is the repair and not another loss.
+        let losses = losses.into_iter().filter(|loss| !is_repair || loss.kind == DataLossKind::Deleted);
+        losses.for_each(|loss| self.open(loss));
+    }
 
-        self.later_loss.take_if(|later| later.is_repaired(reading, has_written_keys));
-        if self.data_loss.take_if(|first| first.is_repaired(reading, has_written_keys)).is_some() {
-            // A restore by hand changes the history again, which is the repair and not another loss.
-            let later = self.later_loss.take();
-            loss = if loss.is_some() { None } else { later };
+    fn open(&mut self, mut loss: DataLoss) {
+        if self.data_losses.len() >= MAX_OPEN_LOSSES
+            && let Some(last) = self.data_losses.pop()
+        {
+            loss = loss.including(last);
         }
+        self.last_loss_number += 1;
+        self.data_losses.push(DataLoss { number: self.last_loss_number, ..loss });
+    }
 
-        let Some(first) = &mut self.data_loss else { return self.data_loss = loss };
-        counts.inspect(|(before, after)| first.follow(*before, *after));
-        if let Some(loss) = loss {
-            // The backups from before the first loss come first, but the log can no longer undo it in a new history.
-            first.kind = first.kind.max(loss.kind);
-            self.later_loss.get_or_insert(loss);
-        }
+    /// Whether this record has a loss that `earlier` did not have.
+    pub fn has_loss_since(&self, earlier: &Self) -> bool {
+        self.last_loss_number > earlier.last_loss_number
     }
 
     fn compare_patroni(&mut self, reading: &DataReading, now: Timestamp) {
@@ -192,30 +241,75 @@ impl Expected {
     }
 
     /// The keys that the next reading must look up.
-    pub fn witnesses(&self) -> impl Iterator<Item = &Witness> {
-        let lost = self.data_loss.iter().chain(&self.later_loss).flat_map(|loss| &loss.witnesses);
-        self.data.iter().flat_map(|data| &data.witnesses).chain(lost)
+    pub fn witnesses(&self) -> BTreeSet<&Key> {
+        let lost = self.data_losses.iter().flat_map(|loss| &loss.witnesses);
+        self.data.iter().flat_map(ExpectedData::witnesses).chain(lost).map(|witness| &witness.key).collect()
+    }
+
+    /// The empty census of the folders that may be lost in `reading`, if any. Without a reading, it has all folders.
+    pub fn census(&self, reading: Option<&DataReading>, now: Timestamp) -> Option<Census> {
+        data::census(self.data.as_ref(), reading, &self.queues, now)
+    }
+
+    /// When the record changes even if the cluster does not.
+    pub fn due_at(&self) -> Option<Timestamp> {
+        let tolerance = self.tolerance.as_ref().and_then(ExpectedTolerance::due_at);
+        tolerance.into_iter().chain(self.data.as_ref().and_then(ExpectedData::due_at)).min()
+    }
+
+    /// The last time before each open loss, and the time of the last reading.
+    pub fn intact_times(&self) -> Vec<Timestamp> {
+        self.data_losses.iter().map(|loss| loss.before.at).chain(self.data.as_ref().map(|data| data.count.at)).collect()
+    }
+
+    /// The last time before the first open loss.
+    pub fn lost_after(&self) -> Option<Timestamp> {
+        self.data_losses.iter().map(|loss| loss.before.at).min()
     }
 
     /// A backup that was started up to this time is known to have no loss.
     pub fn intact_until(&self) -> Option<Timestamp> {
-        self.data_loss.as_ref().map(|loss| loss.before.at).or(self.data.as_ref().map(|data| data.count.at))
+        self.lost_after().or(self.data.as_ref().map(|data| data.count.at))
     }
 
-    /// The losses without key names, and without the parts that other records hold.
+    /// The losses without witnesses, and without the parts that other records hold.
     pub fn losses(&self) -> Losses {
+        let without_witnesses =
+            |loss: &DataLoss| DataLoss { folder: loss.folder.clone(), witnesses: Vec::new(), ..*loss };
         Losses {
-            data: self.data_loss.as_ref().map(|loss| DataLoss { witnesses: Vec::new(), ..*loss }),
+            data_losses: self.data_losses.iter().map(|loss| (without_witnesses(loss), Default::default())).collect(),
+            failure: self.failure.clone(),
             tolerance: self.tolerance.as_ref().filter(|tolerance| tolerance.is_lost()).cloned(),
             patroni: self.patroni.iter().filter_map(|(prefix, since)| Some((prefix.clone(), (*since)?))).collect(),
-            ..Losses::default()
+            volumes: Vec::new(),
         }
+    }
+
+    /// Marks `prefix` as a queue, which also accepts the loss of exactly that folder, or removes the mark.
+    pub fn set_queue(&mut self, prefix: &Key, is_queue: bool) -> Result<(), Problem> {
+        if prefix.is_empty() {
+            return Err(Problem::field("prefix", "Enter a key prefix. The whole keyspace cannot be a queue."));
+        }
+        if is_queue && self.queues.len() >= MAX_QUEUES && !self.queues.contains(prefix) {
+            return Err(Problem::field("prefix", format!("A cluster can have at most {MAX_QUEUES} queues.")));
+        }
+
+        if is_queue {
+            self.queues.insert(prefix.clone());
+            self.data_losses.retain(|loss| loss.folder != *prefix);
+        } else if !self.queues.remove(prefix) {
+            return Err(Problem::new(crate::ProblemKind::NotFound, "This prefix is not marked as a queue."));
+        }
+        self.data.iter_mut().for_each(|data| data.change_queue(prefix));
+        Ok(())
     }
 
     /// Makes the cluster's present state the expected one, for the finding `code` with `subject`.
     pub fn accept(&mut self, code: FindingCode, subject: &str) {
         match (code, &mut self.tolerance) {
-            (FindingCode::DataLost | FindingCode::KeysDeleted, _) => (self.data_loss, self.later_loss) = (None, None),
+            (FindingCode::DataLost | FindingCode::KeysDeleted, _) => {
+                self.data_losses.retain(|loss| loss.subject() != subject)
+            }
             (FindingCode::ToleranceLost, Some(tolerance)) => tolerance.accept(),
             (FindingCode::PatroniLeaderLost, _) => _ = self.patroni.remove(subject),
             _ => {}

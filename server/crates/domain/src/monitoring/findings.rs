@@ -100,7 +100,7 @@ pub struct Finding {
     pub code: FindingCode,
     /// Urgency.
     pub severity: Severity,
-    /// The member, operation or job concerned; empty for the whole cluster.
+    /// The member, operation or job concerned, or the number of a loss of data; empty for the whole cluster.
     pub subject: String,
     /// `problem`, `impact`, `advice` and `details` as one text.
     pub evidence: String,
@@ -128,6 +128,13 @@ pub struct Finding {
     /// The keys and prefixes that `evidence` names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<Key>,
+}
+
+impl FindingCode {
+    /// Whether each finding is one loss of data, with its number as the subject.
+    pub fn is_data_loss(self) -> bool {
+        matches!(self, Self::DataLost | Self::KeysDeleted)
+    }
 }
 
 impl Finding {
@@ -180,7 +187,12 @@ impl Finding {
     /// The title with the subject, such as "Member down: db2".
     pub fn title(&self) -> String {
         let title = self.code.title();
-        if self.subject.is_empty() { title.to_owned() } else { format!("{title}: {}", self.subject) }
+        // The number of a loss means nothing to a reader.
+        if self.subject.is_empty() || self.code.is_data_loss() {
+            title.to_owned()
+        } else {
+            format!("{title}: {}", self.subject)
+        }
     }
 }
 

@@ -3,9 +3,11 @@
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::operations::state_from_row;
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx, settings};
 use quorate_domain::clusters::baseline::VolumeChange;
-use quorate_domain::clusters::expected::{Expected, OwnOperation};
+use quorate_domain::clusters::expected::{Expected, OwnDeletion, OwnOperation, RestoredSnapshot};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
 use secrecy::{ExposeSecret, SecretString};
@@ -13,17 +15,37 @@ use sqlx::SqlitePool;
 
 const READ_ACTION: &str = "reading the expected state of clusters";
 const WRITE_ACTION: &str = "recording the expected state of a cluster";
-/// The encrypted setting that holds all records in a console backup.
+/// The encrypted setting that holds the unencrypted records of earlier releases in a console backup.
 const BACKUP_SETTING: &str = "expected_states";
+pub(crate) const PURPOSE: &str = "expected state";
+
+fn encryption_context(cluster: &ClusterId) -> EncryptionContext<'_> {
+    EncryptionContext { table: "encrypted_expected_states", row: cluster.as_str(), purpose: PURPOSE }
+}
+
+fn parse(json: &str) -> Result<Expected> {
+    Expected::from_json(json)
+        .map_err(|error| StoreError::Corrupt { detail: format!("invalid expected state: {error}") })
+}
 
 #[quorate_macros::boxed_futures]
 impl Store {
     pub async fn expected_states(&self) -> Result<Vec<(ClusterId, Expected)>> {
-        let rows = self.reader().all(sqlx::query("SELECT cluster, expected FROM expected_states"), READ_ACTION).await?;
-        rows.iter().map(|row| Ok((row.parsed("cluster")?, row.json("expected")?))).collect()
+        let mut records = Vec::new();
+        for row in self.reader().all(sqlx::query("SELECT cluster, expected FROM expected_states"), READ_ACTION).await? {
+            records.push((row.parsed("cluster")?, parse(row.cell("expected")?)?));
+        }
+
+        let query = sqlx::query("SELECT cluster, key_id, sealed FROM encrypted_expected_states");
+        for row in self.reader().all(query, READ_ACTION).await? {
+            let cluster: ClusterId = row.parsed("cluster")?;
+            let json = self.decrypt(encryption_context(&cluster), &encrypted_from_row(&row)?)?;
+            records.push((cluster, parse(json.expose_secret())?));
+        }
+        Ok(records)
     }
 
-    /// Moves the records in a copy of the database to an encrypted setting, because they contain key names.
+    /// Moves the unencrypted records in a copy of the database to an encrypted setting, because they contain key names.
     pub(crate) async fn encrypt_expected_states(&self, backup: &SqlitePool) -> Result<()> {
         let to_error = |error| StoreError::driver(WRITE_ACTION, error);
         let query = sqlx::query("SELECT json_group_object(cluster, expected) AS records FROM expected_states");
@@ -40,18 +62,24 @@ impl Store {
     /// A cluster's operations after the sequence number `after`, oldest first.
     pub async fn own_operations(&self, cluster: &ClusterId, after: i64) -> Result<Vec<OwnOperation>> {
         let query = sqlx::query(
-            "SELECT seq, kind, state, kind IN ('restore_in_place', 'rescue_cluster') AND EXISTS (
-                 SELECT 1 FROM snapshots WHERE NOT after_loss
-                     AND id = coalesce(plan_json ->> '$.params.snapshot', plan_json ->> '$.params.way.snapshot')
-             ) AS intact
-             FROM operations WHERE cluster = ? AND seq > ? ORDER BY seq",
+            "SELECT o.seq AS seq, o.kind AS kind, o.state AS state, o.plan_json -> '$.params' AS params,
+                 s.at AS snapshot_at, s.after_loss AS after_loss
+             FROM operations o LEFT JOIN snapshots s ON o.kind IN ('restore_in_place', 'rescue_cluster')
+                 AND s.id = coalesce(o.plan_json ->> '$.params.snapshot', o.plan_json ->> '$.params.way.snapshot')
+             WHERE o.cluster = ? AND o.seq > ? ORDER BY o.seq",
         );
 
         let mut operations = Vec::new();
         for row in self.reader().all(query.bind(cluster.as_str()).bind(after), READ_ACTION).await? {
             if let Some(kind) = OperationKind::parse(row.cell("kind")?) {
                 let (seq, state) = (row.cell("seq")?, state_from_row(&row)?);
-                operations.push(OwnOperation { seq, kind, state, restores_intact_snapshot: row.cell("intact")? });
+                let snapshot = row.cell::<Option<i64>>("snapshot_at")?.zip(row.cell::<Option<bool>>("after_loss")?);
+                let restores = snapshot.map(|(at, after_loss)| RestoredSnapshot { at: Timestamp(at), after_loss });
+
+                let params = row.cell::<Option<&str>>("params")?.filter(|_| kind.properties().changes_keys);
+                let params = params.and_then(|json| kind.params(&serde_json::from_str(json).ok()?).ok());
+                let deletes = params.and_then(|params| OwnDeletion::of(&params, state));
+                operations.push(OwnOperation { seq, kind, state, restores, deletes });
             }
         }
         Ok(operations)
@@ -73,8 +101,13 @@ impl Store {
 impl Tx {
     /// Stores nothing if the cluster was removed.
     pub async fn set_expected_state(&mut self, cluster: &ClusterId, expected: &Expected) -> Result<()> {
-        let query = sqlx::query("INSERT OR REPLACE INTO expected_states SELECT id, ? FROM clusters WHERE id = ?");
-        let query = query.bind(cells::json("expected", expected)?).bind(cluster.as_str());
+        let json = SecretString::from(cells::json("expected", expected)?);
+        let encrypted = self.encrypt(encryption_context(cluster), &json)?;
+        let query =
+            sqlx::query("INSERT OR REPLACE INTO encrypted_expected_states SELECT id, ?, ? FROM clusters WHERE id = ?");
+        self.execute(query.bind(encrypted.key_id).bind(encrypted.bytes).bind(cluster.as_str()), WRITE_ACTION).await?;
+
+        let query = sqlx::query("DELETE FROM expected_states WHERE cluster = ?").bind(cluster.as_str());
         self.execute(query, WRITE_ACTION).await.map(drop)
     }
 

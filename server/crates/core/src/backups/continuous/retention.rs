@@ -7,6 +7,7 @@ use crate::backups::snapshots::{check_budget, free_bytes};
 use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use futures::future::try_join_all;
+use quorate_domain::backups::before_loss::last_before_each;
 use quorate_domain::backups::continuous::{BaseSnapshot, expired_base_count, log_size_limit};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::ids::TimelineId;
@@ -119,18 +120,18 @@ impl Backups {
     /// Compares the cluster with its record first.
     pub(crate) async fn has_open_data_loss(&self, cluster: &ClusterId) -> bool {
         self.intact_until(cluster).await;
-        self.clusters.expected(cluster, |expected| expected.data_loss.is_some())
+        self.clusters.expected(cluster, |expected| expected.lost_after().is_some())
     }
 
     /// Deletes the first `count` of `bases`, and the segments that no remaining base snapshot needs. The last base
-    /// snapshot from before a loss stays with its segments, and a held one without them.
+    /// snapshot from before each loss stays with its segments, and a held one without them.
     async fn delete_bases(&self, cluster: &ClusterId, bases: &[BaseSnapshot], count: usize) -> Result<(), CoreError> {
         let mut expired = bases[..count].to_vec();
         if count > 0 {
-            let (intact_until, rows) = (self.intact_until(cluster).await, self.store.base_snapshots(cluster).await?);
+            let (intact_times, rows) = (self.intact_times(cluster).await, self.store.base_snapshots(cluster).await?);
             let is_usable = |row: &&Snapshot| BaseSnapshot::of(row).is_some_and(|base| base.usable);
-            let kept = rows.iter().filter(is_usable).rfind(|row| row.is_before_loss(intact_until));
-            expired.retain(|base| kept.is_none_or(|kept| kept.id != base.id));
+            let kept = last_before_each(&Vec::from_iter(rows.iter().rev().filter(is_usable)), &intact_times);
+            expired.retain(|base| kept.iter().all(|kept| kept.id != base.id));
         }
 
         let shared = self.shared(cluster);

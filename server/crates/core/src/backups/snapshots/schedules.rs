@@ -346,13 +346,13 @@ impl Backups {
 
     /// Returns the good snapshots that exceed a schedule's retention, oldest first. With `including_next`, retention is
     /// evaluated as if the next snapshot existed. The newest snapshot is never returned, nor is the last
-    /// one from before a loss.
+    /// one from before each loss.
     pub(super) async fn expired_snapshots(
         &self,
         schedule: &Schedule,
         including_next: bool,
     ) -> Result<Vec<Snapshot>, CoreError> {
-        let intact_until = self.intact_until(&schedule.cluster).await;
+        let intact_times = self.intact_times(&schedule.cluster).await;
         let (mut snapshots, now) = (self.store.good_snapshots_by_schedule(&schedule.id).await?, self.clock.now());
         let next = including_next.then(|| RetentionCandidate {
             id: SnapshotId::from_random(self.random()),
@@ -363,7 +363,7 @@ impl Backups {
             |row: &Snapshot| RetentionCandidate { id: row.id.clone(), at: row.at, protected: row.protected };
         let candidates: Vec<RetentionCandidate> = snapshots.iter().map(to_candidate).chain(next).collect();
         let expired = schedule.settings.retention.expired(&candidates, now);
-        let keep: Vec<SnapshotId> = always_kept(&snapshots, intact_until).iter().map(|row| row.id.clone()).collect();
+        let keep: Vec<SnapshotId> = always_kept(&snapshots, &intact_times).iter().map(|row| row.id.clone()).collect();
         snapshots.retain(|row| expired.contains(&row.id) && !keep.contains(&row.id));
         snapshots.reverse();
         Ok(snapshots)

@@ -152,7 +152,7 @@ impl Backups {
         let (at, started_by) = (self.clock.now(), (request.actor.clone(), request.origin.clone()));
         let new_record = self.new_snapshot_record(&request.vault.vault, record.name.clone(), at, started_by).await?;
         let member = request.member.clone().unwrap_or_default();
-        let after_loss = self.clusters.expected(&record.id, |expected| expected.data_loss.is_some());
+        let after_loss = self.clusters.expected(&record.id, |expected| expected.lost_after().is_some());
         let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, after_loss, ..new_record };
         let mut tx = self.store.begin().await?;
         if let Err(error) = tx.insert_snapshot(&snapshot).await {

@@ -1,27 +1,40 @@
 //! Decides which members a comparison reads, and when it lists all keys.
 
+use super::leased::LeasedRanges;
 use super::reading;
-use quorate_domain::clusters::expected::{DataReading, Expected, Observed};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::expected::{Census, DataReading, Expected, Observed};
 use quorate_etcd::pager::KeyRange;
 use quorate_etcd::{EtcdError, MemberClient};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The pause after a census, so that a member lists 20 keys per second on average.
-const CENSUS_PAUSE_PER_KEY: Duration = Duration::from_millis(50);
-/// Listing this many keys costs no more than looking up the witnesses.
-const FEW_KEYS: u64 = 100;
+/// The pause after a census, so that a member lists 200 keys per second on average.
+const CENSUS_PAUSE_PER_KEY: Duration = Duration::from_millis(5);
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// This many keys are listed in each comparison.
+const FEW_KEYS: u64 = 1000;
 
 #[derive(Default)]
 pub(super) struct DataReader {
     census_at: Option<Instant>,
+    /// The revision at which the last complete census began.
+    census_revision: Option<u64>,
+    /// Why the last complete census has failed. The witnesses alone would never show a new folder.
+    pub census_error: Option<String>,
     readable: Option<Vec<KeyRange>>,
+    leased: LeasedRanges,
 }
 
 #[quorate_macros::boxed_futures]
 impl DataReader {
     pub fn postpone_census(&mut self) {
         self.census_at = Some(Instant::now());
+    }
+
+    /// Whether a complete census has seen the keys of `reading`.
+    pub fn has_listed(&self, reading: &DataReading) -> bool {
+        self.census_revision == Some(reading.revision)
     }
 
     /// Whether the console's etcd user may read no key at all.
@@ -36,17 +49,19 @@ impl DataReader {
         known: &mut Expected,
         observed: Observed<'_>,
         is_routine: bool,
-    ) -> Option<DataReading> {
+    ) -> Result<Option<DataReading>, EtcdError> {
         let listed = known.data.as_ref().map_or(0, |data| data.listed);
         let pause = CENSUS_PAUSE_PER_KEY * u32::try_from(listed).unwrap_or(u32::MAX);
-        let is_census_due = listed < FEW_KEYS || (is_routine && self.census_at.is_none_or(|at| at.elapsed() >= pause));
+        let pause = if self.census_error.is_some() { pause.min(RETRY_PAUSE) } else { pause };
+        let is_census_due = listed <= FEW_KEYS || (is_routine && self.census_at.is_none_or(|at| at.elapsed() >= pause));
 
         // The reading must suit the record as it is after the console's own changes.
         let (base, knew_permissions) = (known.compare(&observed), self.readable.is_some());
         let mut last = None;
         for client in &voters {
-            let reading = match self.read_member(client, &base, is_census_due).await {
-                Ok(reading) => reading?,
+            let reading = match self.read_member(client, &base, is_census_due, observed.now).await {
+                Ok(Some(reading)) => reading,
+                Ok(None) => return Ok(None),
                 Err(error) => {
                     tracing::debug!(cluster = observed.view.name, %error, "cannot compare the keys with their record");
                     self.readable.take_if(|_| error.is_denied());
@@ -54,17 +69,16 @@ impl DataReader {
                         // The record has keys that the console's etcd user may no longer read.
                         (known.data, known.patroni) = Default::default();
                     }
-                    return None;
+                    return Err(error);
                 }
             };
 
-            let loss = known.compare(&Observed { data: Some(&reading), ..observed }).data_loss;
-            if loss.is_none() || loss == known.data_loss {
-                return Some(reading);
+            if !known.compare(&Observed { data: Some(&reading), ..observed }).has_loss_since(known) {
+                return Ok(Some(reading));
             }
             last = Some(reading);
         }
-        last
+        Ok(last)
     }
 
     async fn read_member(
@@ -72,14 +86,18 @@ impl DataReader {
         client: &MemberClient,
         expected: &Expected,
         is_census_due: bool,
+        now: Timestamp,
     ) -> Result<Option<DataReading>, EtcdError> {
         if self.readable.as_ref().is_none_or(Vec::is_empty) {
             self.readable = Some(reading::readable_ranges(client).await?);
         }
         let Some(readable @ [_, ..]) = self.readable.as_deref() else { return Ok(None) };
 
-        let result = reading::read(client, expected, readable, is_census_due).await;
-        if is_census_due || result.as_ref().is_ok_and(|reading| reading.census.is_some()) {
+        let result = reading::read(client, expected, readable, &mut self.leased, is_census_due, now).await;
+        let listed = result.as_ref().ok().filter(|reading| reading.census.as_ref().is_some_and(Census::is_complete));
+        if is_census_due || listed.is_some() {
+            self.census_revision = listed.map(|reading| reading.revision);
+            self.census_error = result.as_ref().err().map(ToString::to_string);
             self.postpone_census();
         }
         result.map(Some)

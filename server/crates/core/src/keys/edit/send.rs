@@ -73,8 +73,11 @@ impl Keys {
         let object = self.audit.format_key_object(&edit.cluster, &edit.key).await?;
         let undo = self.store_undo_and_audit_intent(edit, &object).await?;
         let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
-        let deletions = edit.change.writes.iter().filter(|write| matches!(write, Write::Delete { .. }));
-        self.clusters.count_own_deletions(&edit.cluster, deletions.count() as u64);
+        for write in &edit.change.writes {
+            if let Write::Delete { key } = write {
+                self.clusters.register_own_deletion(&edit.cluster, Key(key.clone()));
+            }
+        }
 
         match self.send(edit).await {
             SendOutcome::Applied { revision, note } => {

@@ -1,17 +1,22 @@
-//! The data that a cluster should have.
+//! The data that a cluster should have: its largest folders, each with a few keys as witnesses.
 //!
-//! An emptied cluster keeps its ID and can overtake its old revision, so the record also has witnesses: a sample of the
-//! keys without a lease. In an unbroken history, a key never changes at a revision that has already passed.
+//! An emptied cluster keeps its ID and can overtake its old revision. The witnesses show that too, because in an
+//! unbroken history, a key never changes at a revision that has already passed.
 
+use super::census::{Census, ListedFolder, MAX_FOLDERS, RECENT_KEYS};
+use super::folder::{DELETION_PAUSE_MILLIS, Emptying, Folder, Interval};
+use super::loss::{DataLoss, DataLossKind};
+use super::own::OwnDeletion;
 use crate::Timestamp;
 use crate::clusters::expected::PatroniState;
 use crate::keys::Key;
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-const MIN_DELETED_FROM_KEYS: u64 = 100;
-const DELETION_WINDOW_MILLIS: u64 = 10 * 60_000;
-/// The count of a busy cluster varies, and the last count that is this close to the highest is the one before a deletion.
-const INTACT_PERCENT: u64 = 98;
+/// A key counts once it has existed for this long.
+const LASTING_MILLIS: u64 = 5 * 60_000;
+const FIRST_READINGS_MILLIS: u64 = 15_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witness {
@@ -28,30 +33,22 @@ pub struct RaftLog {
     pub index: u64,
 }
 
-/// The result of listing all keys.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Census {
-    /// The number of keys without a lease.
-    pub keys: u64,
-    /// The number of all keys, on which the cost of a census depends.
-    pub listed: u64,
-    pub witnesses: Vec<Witness>,
-}
-
-/// The cluster's keys at one revision.
+/// The cluster's keys. Each request reads the current revision, so that no compaction can interrupt a reading.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DataReading {
+    /// The revisions before the first request and after the last.
     pub revision: u64,
+    pub last_revision: u64,
     pub log: RaftLog,
-    /// The record's witnesses that exist.
-    pub found: Vec<Witness>,
-    /// A witness that is gone did not exist at the recorded revision either. False if that revision is compacted.
+    /// The record's witnesses that exist. They were looked up after the census.
+    pub found: BTreeMap<Key, Witness>,
+    /// The witness of [`ExpectedData::past_to_check`] did not exist then. False if that revision is compacted.
     pub denies_past: bool,
     pub census: Option<Census>,
     pub patroni: Vec<(String, PatroniState)>,
 }
 
-/// The number of keys without a lease. Between two censuses, it is estimated from the witnesses.
+/// The number of keys without a lease at the last census, and the reading that last confirmed them.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct KeyCount {
     pub keys: u64,
@@ -63,63 +60,155 @@ pub struct KeyCount {
 pub struct ExpectedData {
     pub count: KeyCount,
     log: RaftLog,
-    /// These existed at the revision of `count`.
-    pub(super) witnesses: Vec<Witness>,
-    /// The number of witnesses that the last census chose, and of the keys that it listed.
-    sampled: usize,
+    /// The most recently changed keys. A loss of recent writes touches few others.
+    #[serde(rename = "witnesses")]
+    recent: Vec<Witness>,
+    /// The number of keys that the last complete census listed.
     pub listed: u64,
-    /// The recent counts that exceed `count`, highest first, each with the time of the reading that ended it.
-    higher: Vec<(KeyCount, Timestamp)>,
-    /// The deletions since `count` that the console made itself.
-    excused: u64,
-}
-
-/// Worst last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DataLossKind {
-    /// Clients have deleted most keys.
-    Deleted,
-    /// The cluster's history has started over, or has gone back.
-    Replaced,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct DataLoss {
-    pub kind: DataLossKind,
-    /// The last state that is known to have had the data.
-    pub before: KeyCount,
-    /// The state in which the loss was noticed.
-    pub after: KeyCount,
-    /// The witnesses that were lost. Their return shows a repair.
-    pub witnesses: Vec<Witness>,
+    #[serde(default)]
+    pub(super) folders: BTreeMap<Key, Folder>,
+    #[serde(default)]
+    kubernetes_prefixes: Vec<Key>,
+    /// When the folders were first counted.
+    #[serde(default)]
+    started_at: Option<Timestamp>,
+    /// Keys that were created up to this revision have lasted.
+    #[serde(default)]
+    lasted: u64,
+    /// The later revisions, and when they were first read.
+    #[serde(default)]
+    fresh: Vec<(u64, Timestamp)>,
+    /// What the console has deleted since the last reading.
+    #[serde(default)]
+    own_deletions: Vec<OwnDeletion>,
+    /// The queues have changed since the last complete census.
+    #[serde(default)]
+    is_outdated: bool,
 }
 
 impl DataReading {
-    fn find(&self, witness: &Witness) -> Option<&Witness> {
-        self.found.iter().find(|found| found.key == witness.key)
+    pub(super) fn find(&self, witness: &Witness) -> Option<&Witness> {
+        self.found.get(&witness.key)
     }
 
     /// Whether the key exists, and was not created again.
-    fn has(&self, witness: &Witness) -> bool {
+    pub(super) fn has(&self, witness: &Witness) -> bool {
         self.find(witness).is_some_and(|found| found.create_revision == witness.create_revision)
+    }
+
+    pub(super) fn remaining(&self, witnesses: &[Witness]) -> Vec<Witness> {
+        witnesses.iter().filter_map(|witness| self.find(witness)).cloned().collect()
+    }
+
+    fn complete_census(&self) -> Option<&Census> {
+        self.census.as_ref().filter(|census| census.is_complete())
+    }
+
+    fn total(&self) -> Option<u64> {
+        self.complete_census().map(|census| census.folders.get(b"".as_slice()).map_or(0, |all| all.keys))
     }
 }
 
+/// The census that `reading` needs, if any. It lists only the folders that may be lost, unless a complete one is due.
+pub(super) fn census(
+    known: Option<&ExpectedData>,
+    reading: Option<&DataReading>,
+    queues: &BTreeSet<Key>,
+    now: Timestamp,
+) -> Option<Census> {
+    let queues = queues.iter().cloned().collect();
+    let mut census = Census { prefixes: vec![Key::default()], queues, lasted: u64::MAX, ..Census::default() };
+    let is_continued = |known: &&ExpectedData| reading.is_none_or(|reading| !known.is_replaced_in(reading));
+    let Some(known) = known.filter(|known| known.started_at.is_some()).filter(is_continued) else {
+        return Some(census);
+    };
+
+    census.lasted = known.lasted_at(now);
+    if let Some(reading) = reading.filter(|reading| !known.is_outdated && !known.has_new_log(reading)) {
+        census.prefixes.clear();
+        for (name, folder) in &known.folders {
+            if !census.covers(name.as_bytes()) && folder.needs_census(reading, known.lasted) {
+                census.prefixes.push(name.clone());
+            }
+        }
+    }
+    for (name, folder) in &known.folders {
+        if census.covers(name.as_bytes()) {
+            let listed = ListedFolder { previous_listing: Some(folder.listed_revision), ..ListedFolder::default() };
+            census.folders.insert(name.0.clone(), listed);
+        }
+    }
+    (!census.prefixes.is_empty()).then_some(census)
+}
+
+/// Returns the next record, and the losses since `known`. A deletion that continues extends its loss in `open`.
+pub(super) fn compare(
+    known: Option<&ExpectedData>,
+    reading: &DataReading,
+    open: &mut [DataLoss],
+    now: Timestamp,
+) -> (Option<ExpectedData>, Vec<DataLoss>) {
+    let replaced = known.filter(|known| known.is_replaced_in(reading));
+    if let Some(known) = known.filter(|known| known.started_at.is_some() && replaced.is_none()) {
+        let mut next = known.clone();
+        if known.has_new_log(reading) && reading.total().is_none() {
+            return (Some(next), Vec::new());
+        }
+        let losses = next.follow(reading, open, now);
+        return (Some(next), losses);
+    }
+
+    let Some(keys) = reading.total() else { return (known.cloned(), Vec::new()) };
+    let mut first = ExpectedData::new(reading, now);
+    first.follow(reading, &mut [], now);
+    first.folders.values_mut().for_each(Folder::forget_filling);
+
+    let after = KeyCount { keys, revision: reading.last_revision, at: now };
+    let loss = replaced.map(|known| {
+        // Fresh keys may be jobs, which no restore brings back.
+        let (lasting, fresh): (Vec<_>, Vec<_>) =
+            known.lost_witnesses(reading).cloned().partition(|witness| witness.create_revision <= known.lasted);
+        let witnesses = if lasting.is_empty() { fresh } else { lasting };
+        DataLoss::new(DataLossKind::Replaced, Key::default(), known.count, after, witnesses)
+    });
+    (Some(first), Vec::from_iter(loss))
+}
+
 impl ExpectedData {
-    pub fn lost_witnesses<'a>(&'a self, reading: &'a DataReading) -> impl Iterator<Item = &'a Witness> {
-        self.witnesses.iter().filter(|witness| !reading.has(witness))
+    fn new(reading: &DataReading, now: Timestamp) -> Self {
+        Self {
+            count: KeyCount { keys: 0, revision: reading.revision, at: now },
+            log: reading.log,
+            recent: Vec::new(),
+            listed: 0,
+            folders: BTreeMap::new(),
+            kubernetes_prefixes: Vec::new(),
+            started_at: Some(now),
+            lasted: reading.revision,
+            fresh: Vec::new(),
+            own_deletions: Vec::new(),
+            is_outdated: false,
+        }
     }
 
-    fn remaining_witnesses(&self, reading: &DataReading) -> Vec<Witness> {
-        self.witnesses.iter().filter_map(|witness| reading.find(witness)).cloned().collect()
+    pub(super) fn witnesses(&self) -> impl Iterator<Item = &Witness> {
+        self.folders.values().flat_map(|folder| &folder.witnesses).chain(&self.recent)
     }
 
-    /// Whether an estimate is not good enough, because the keys may be lost.
-    pub fn needs_census(&self, reading: &DataReading) -> bool {
-        self.has_new_log(reading)
-            || (self.sampled > 0 && 2 * self.remaining_witnesses(reading).len() <= self.sampled)
-            || self.is_replaced_in(reading)
+    fn lost_witnesses<'a>(&'a self, reading: &'a DataReading) -> impl Iterator<Item = &'a Witness> {
+        self.witnesses().filter(|witness| !reading.has(witness))
+    }
+
+    /// A revision at which `witness` is known to have been as recorded.
+    fn confirmed_revision(&self, witness: &Witness) -> u64 {
+        self.count.revision.max(witness.mod_revision)
+    }
+
+    /// A witness that is gone, and a past revision at which an unbroken history still has it.
+    pub fn past_to_check(&self, reading: &DataReading) -> Option<(Witness, u64)> {
+        let lost = self.lost_witnesses(reading).max_by_key(|witness| witness.mod_revision)?;
+        let revision = self.confirmed_revision(lost);
+        (revision <= reading.revision).then(|| (lost.clone(), revision))
     }
 
     fn has_new_log(&self, reading: &DataReading) -> bool {
@@ -127,89 +216,168 @@ impl ExpectedData {
         now.cluster_id != before.cluster_id || now.term < before.term || now.index < before.index
     }
 
-    fn is_replaced_in(&self, reading: &DataReading) -> bool {
-        let revision = self.count.revision;
+    pub fn is_replaced_in(&self, reading: &DataReading) -> bool {
         let has_changed_in_the_past = |witness: &Witness| {
-            reading.find(witness).is_some_and(|found| {
-                (found.mod_revision <= revision && found.mod_revision != witness.mod_revision)
-                    || (found.create_revision <= revision && found.create_revision != witness.create_revision)
-            })
+            let revision = self.confirmed_revision(witness);
+            reading.revision < revision
+                || reading.find(witness).is_some_and(|found| {
+                    (found.mod_revision <= revision && found.mod_revision != witness.mod_revision)
+                        || (found.create_revision <= revision && found.create_revision != witness.create_revision)
+                })
         };
         // A new log alone loses nothing: somebody may have restored a current snapshot.
         let lacks_keys = self.lost_witnesses(reading).next().is_some()
-            || reading.census.as_ref().is_some_and(|census| census.keys < self.count.keys);
+            || reading.total().is_some_and(|keys| keys < self.count.keys && !self.is_outdated);
 
-        reading.revision < revision
+        reading.revision < self.count.revision
             || reading.denies_past
-            || self.witnesses.iter().any(has_changed_in_the_past)
+            || self.witnesses().any(has_changed_in_the_past)
             || (self.has_new_log(reading) && lacks_keys)
     }
 
-    pub(super) fn excuse_deletions(&mut self, keys: u64) {
-        self.excused = self.excused.saturating_add(keys);
+    /// When more keys begin to count. That takes a reading, because keys can be consumed while the console is down.
+    pub(super) fn due_at(&self) -> Option<Timestamp> {
+        self.fresh.first().map(|(_, at)| at.plus_millis(LASTING_MILLIS.cast_signed()))
     }
 
-    /// The counts of the last ten minutes. The latest always counts, because the console may have been down since.
-    fn recent_counts(&self, now: Timestamp) -> Vec<(KeyCount, Timestamp)> {
-        let recent = self.higher.iter().filter(|(_, until)| now.since(*until) <= DELETION_WINDOW_MILLIS);
-        let counts = recent.copied().chain([(self.count, now)]);
-        counts
-            .map(|(count, until)| (KeyCount { keys: count.keys.saturating_sub(self.excused), ..count }, until))
-            .collect()
+    fn lasted_at(&self, now: Timestamp) -> u64 {
+        let lasted = self.fresh.iter().filter(|(_, at)| now.since(*at) >= LASTING_MILLIS);
+        lasted.map(|(revision, _)| *revision).fold(self.lasted, u64::max)
     }
-}
 
-/// Returns the next record, and the loss since `known`.
-pub(super) fn compare(
-    known: Option<&ExpectedData>,
-    reading: &DataReading,
-    now: Timestamp,
-) -> (Option<ExpectedData>, Option<DataLoss>) {
-    let (keys, witnesses, sampled, listed) = match (&reading.census, known) {
-        (Some(census), _) => (census.keys, census.witnesses.clone(), census.witnesses.len(), census.listed),
-        (None, Some(known)) if !known.needs_census(reading) => {
-            let remaining = known.remaining_witnesses(reading);
-            let estimate = (known.count.keys * remaining.len() as u64).checked_div(known.witnesses.len() as u64);
-            (estimate.unwrap_or(known.count.keys), remaining, known.sampled, known.listed)
-        }
-        (None, _) => return (known.cloned(), None),
-    };
-    let count = KeyCount { keys, revision: reading.revision, at: now };
-    let mut next = ExpectedData { count, log: reading.log, witnesses, sampled, listed, higher: Vec::new(), excused: 0 };
-    let Some(known) = known else { return (Some(next), None) };
-
-    let recent = known.recent_counts(now);
-    let highest = recent.iter().map(|(count, _)| count.keys).max().unwrap_or(0);
-    let cause = if known.is_replaced_in(reading) {
-        Some((DataLossKind::Replaced, known.count))
-    } else if reading.census.is_some() && highest >= MIN_DELETED_FROM_KEYS && keys * 5 <= highest {
-        let intact = recent.iter().rfind(|(count, _)| count.keys * 100 >= highest * INTACT_PERCENT);
-        intact.map(|(before, _)| (DataLossKind::Deleted, *before))
-    } else {
-        next.higher = recent.into_iter().filter(|(count, _)| count.keys > keys).collect();
-        None
-    };
-
-    let witnesses = known.lost_witnesses(reading).cloned().collect();
-    (Some(next), cause.map(|(kind, before)| DataLoss { kind, before, after: count, witnesses }))
-}
-
-impl DataLoss {
-    /// Extends the loss while a script continues to delete keys, so that an undo covers all of the deletions.
-    pub(super) fn follow(&mut self, previous: KeyCount, count: KeyCount) {
-        let is_recent = count.at.since(self.after.at) <= DELETION_WINDOW_MILLIS;
-        let is_continuing = previous.keys == self.after.keys && count.keys < previous.keys;
-        if self.kind == DataLossKind::Deleted && is_continuing && is_recent {
-            self.after = count;
+    pub(super) fn excuse(&mut self, deletion: &OwnDeletion) {
+        if !self.own_deletions.contains(deletion) && self.witnesses().any(|witness| deletion.covers(witness)) {
+            self.own_deletions.push(deletion.clone());
         }
     }
 
-    /// Whether most lost keys are back. In an emptied cluster, clients create keys with the old names and new content,
-    /// so a name is not enough unless the console has written the keys.
-    pub(super) fn is_repaired(&self, reading: &DataReading, has_written_keys: bool) -> bool {
-        let is_name_enough = self.kind == DataLossKind::Deleted || has_written_keys;
-        let is_back = |witness: &&Witness| reading.has(witness) || (is_name_enough && reading.find(witness).is_some());
-
-        !self.witnesses.is_empty() && self.witnesses.iter().filter(is_back).count() * 5 >= self.witnesses.len() * 4
+    /// Stops or starts counting the keys under `queue`.
+    pub(super) fn change_queue(&mut self, queue: &Key) {
+        self.folders.retain(|name, _| !queue.is_prefix_of(name.as_bytes()));
+        for (_, folder) in self.folders.iter_mut().filter(|(name, _)| name.is_prefix_of(queue.as_bytes())) {
+            folder.witnesses.retain(|witness| !queue.is_prefix_of(witness.key.as_bytes()));
+            folder.forget_deletions();
+        }
+        self.is_outdated = true;
     }
+
+    fn follow(&mut self, reading: &DataReading, open: &mut [DataLoss], now: Timestamp) -> Vec<DataLoss> {
+        let started_at = self.started_at.unwrap_or(now);
+        let interval = Interval {
+            previous: self.count,
+            reading,
+            now,
+            lasted: self.lasted,
+            is_new: now.since(started_at) < LASTING_MILLIS,
+            is_first: self.count.at.since(started_at) < FIRST_READINGS_MILLIS
+                && now.since(started_at) <= DELETION_PAUSE_MILLIS,
+        };
+        let after = |keys| KeyCount { keys, revision: reading.last_revision, at: now };
+
+        let own = std::mem::take(&mut self.own_deletions);
+        for folder in self.folders.values_mut() {
+            folder.follow_witnesses(&interval, |witness| {
+                own.iter().any(|deletion| deletion.covers(witness))
+                    || open.iter_mut().any(|loss| loss.extend(witness, reading, now))
+            });
+        }
+        self.recent = reading.remaining(&self.recent);
+
+        let emptied = reading.census.as_ref().map(|census| self.follow_census(census, &interval)).unwrap_or_default();
+        let keys_in = |name: &Key| self.folders.get(name).map_or(0, |folder| folder.keys);
+        for loss in open.iter_mut().filter(|loss| loss.kind == DataLossKind::Deleted) {
+            loss.after.keys = loss.after.keys.min(keys_in(&loss.folder));
+        }
+        let losses = self.lost_folders(&emptied).into_iter().map(|(name, Emptying { before, witnesses, .. })| {
+            DataLoss::new(DataLossKind::Deleted, name.clone(), *before, after(keys_in(name)), witnesses.clone())
+        });
+        let losses: Vec<DataLoss> = losses.collect();
+        self.count = KeyCount { keys: keys_in(&Key::default()), revision: reading.revision, at: now };
+        self.log = reading.log;
+
+        let are_nested = |a: &Key, b: &Key| a.is_prefix_of(b.as_bytes()) || b.is_prefix_of(a.as_bytes());
+        for (name, folder) in &mut self.folders {
+            if losses.iter().any(|loss| are_nested(&loss.folder, name)) {
+                folder.forget_deletions();
+            }
+        }
+        self.keep_largest_folders(now);
+        self.follow_time(reading.revision, now);
+        losses
+    }
+
+    fn follow_census(&mut self, census: &Census, interval: &Interval<'_>) -> BTreeMap<Key, Emptying> {
+        let (mut emptied, total_before) = (BTreeMap::new(), self.counts_of(&census.prefixes));
+        if census.is_complete() {
+            (self.listed, self.is_outdated) = (census.listed, false);
+            self.kubernetes_prefixes.clone_from(&census.kubernetes_prefixes);
+        }
+        for (name, listed) in &census.folders {
+            let witnesses = census.witnesses_of(listed, &self.kubernetes_prefixes);
+            let emptying =
+                self.folders.entry(Key(name.clone())).or_default().follow_census(listed, witnesses, interval);
+            emptied.extend(emptying.map(|emptying| (Key(name.clone()), emptying)));
+        }
+
+        // The wider folders were not listed, but they contain what was.
+        for ((prefix, before), after) in census.prefixes.iter().zip(total_before).zip(self.counts_of(&census.prefixes))
+        {
+            for (_, wider) in self.folders.iter_mut().filter(|(name, _)| contains_folder(name, prefix)) {
+                wider.keys = (wider.keys + after).saturating_sub(before);
+            }
+        }
+
+        self.recent.retain(|witness| !census.covers(witness.key.as_bytes()));
+        self.recent.extend_from_slice(&census.recent);
+        self.recent.sort_by_key(|witness| Reverse(witness.mod_revision));
+        self.recent.truncate(RECENT_KEYS);
+        emptied
+    }
+
+    fn counts_of(&self, names: &[Key]) -> Vec<u64> {
+        names.iter().map(|name| self.folders.get(name).map_or(0, |folder| folder.keys)).collect()
+    }
+
+    /// One deletion is one loss. That is of the widest emptied folder, unless it has spared another folder in there.
+    fn lost_folders<'a>(&self, emptied: &'a BTreeMap<Key, Emptying>) -> Vec<(&'a Key, &'a Emptying)> {
+        let spared = self
+            .folders
+            .iter()
+            .filter(|(name, folder)| !emptied.contains_key(*name) && folder.is_populated(self.lasted));
+
+        let mut lost: Vec<(&Key, &Emptying)> = Vec::new();
+        for (name, emptying) in emptied.iter().filter(|(_, emptying)| !emptying.is_queue) {
+            let is_only_a_part = emptied.keys().any(|other| contains_folder(name, other))
+                && spared.clone().any(|(other, _)| contains_folder(name, other));
+            if !is_only_a_part && !lost.iter().any(|(wider, _)| contains_folder(wider, name)) {
+                lost.push((name, emptying));
+            }
+        }
+        lost
+    }
+
+    fn keep_largest_folders(&mut self, now: Timestamp) {
+        self.folders.retain(|_, folder| folder.is_worth_keeping(now));
+        if self.folders.len() > MAX_FOLDERS {
+            let mut folders = Vec::from_iter(std::mem::take(&mut self.folders));
+            folders.sort_by_key(|(_, folder)| Reverse(folder.keys));
+            self.folders = folders.into_iter().take(MAX_FOLDERS).collect();
+        }
+    }
+
+    fn follow_time(&mut self, revision: u64, now: Timestamp) {
+        self.lasted = self.lasted_at(now);
+        self.fresh.retain(|(fresh, _)| *fresh > self.lasted);
+        // The clock can have been set back.
+        for at in self.fresh.iter_mut().map(|(_, at)| at).chain(&mut self.started_at) {
+            *at = now.min(*at);
+        }
+        if self.fresh.last().map_or(self.lasted, |(last, _)| *last) < revision {
+            self.fresh.push((revision, now));
+        }
+    }
+}
+
+fn contains_folder(wider: &Key, folder: &Key) -> bool {
+    wider != folder && wider.is_prefix_of(folder.as_bytes())
 }

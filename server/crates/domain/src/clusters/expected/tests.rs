@@ -1,10 +1,18 @@
 //! Compares a simulated cluster with its record: examples first, then generated histories.
 
+mod folders;
 mod model;
 mod simulation;
 
 use super::*;
+use crate::operations::{OperationKind as Kind, OperationState};
 use simulation::{MINUTE, Simulation};
+
+const INTACT: RestoredSnapshot = RestoredSnapshot { at: Timestamp(0), after_loss: false };
+
+fn all_under(prefix: &str) -> OwnDeletion {
+    OwnDeletion::Prefix(Key::raw(prefix), 0..=u64::MAX)
+}
 
 fn with_keys(keys: u64) -> Simulation {
     let mut cluster = Simulation::new(3);
@@ -36,16 +44,14 @@ fn emptied_cluster_is_a_loss_even_if_it_overtakes_its_revision() {
 fn each_sign_of_another_history_is_enough() {
     let witness = |create_revision, mod_revision| Witness { key: Default::default(), create_revision, mod_revision };
     let log = RaftLog { cluster_id: 1, term: 5, index: 50 };
-    let first = DataReading {
-        revision: 20,
-        log,
-        census: Some(Census { keys: 1, listed: 1, witnesses: vec![witness(5, 10)] }),
-        ..DataReading::default()
-    };
-    let known = data::compare(None, &first, Timestamp(0)).0;
+    let mut census = Expected::default().census(None, Timestamp(0)).unwrap();
+    census.add(&witness(5, 10));
+    let first = DataReading { revision: 20, log, census: Some(census), ..DataReading::default() };
+    let known = data::compare(None, &first, &mut [], Timestamp(0)).0;
     let is_lost = |revision, log, found: &[Witness]| {
-        let reading = DataReading { revision, log, found: found.to_vec(), ..first.clone() };
-        data::compare(known.as_ref(), &reading, Timestamp(1)).1.is_some()
+        let found = found.iter().map(|witness| (witness.key.clone(), witness.clone())).collect();
+        let reading = DataReading { revision, log, found, ..first.clone() };
+        !data::compare(known.as_ref(), &reading, &mut [], Timestamp(1)).1.is_empty()
     };
 
     let (same, new_logs) = (
@@ -62,101 +68,13 @@ fn each_sign_of_another_history_is_enough() {
 }
 
 #[test]
-fn record_changes_only_with_the_keys_and_waits_for_a_needed_census() {
-    let witnesses = vec![Witness { key: Default::default(), create_revision: 5, mod_revision: 5 }];
-    let steady = DataReading { revision: 20, found: witnesses.clone(), ..DataReading::default() };
-    let first = DataReading { census: Some(Census { keys: 1, listed: 1, witnesses }), ..steady.clone() };
-    let known = data::compare(None, &first, Timestamp(0)).0;
-
-    let emptied = DataReading { revision: 1, ..DataReading::default() };
-    for reading in [steady, emptied] {
-        assert_eq!(data::compare(known.as_ref(), &reading, Timestamp(0)), (known.clone(), None));
-    }
-}
-
-#[test]
-fn deletion_counts_from_four_fifths_of_a_hundred_keys() {
-    for (keys, deleted, is_lost) in [(100, 80, true), (100, 79, false), (99, 99, false), (5000, 4000, true)] {
-        let mut cluster = with_keys(keys);
-        cluster.delete("/app/", 0..deleted);
-        assert_eq!(cluster.poll(), is_lost.then_some(DataLossKind::Deleted), "{deleted} of {keys}");
-    }
-}
-
-#[test]
-fn deletion_counts_over_ten_minutes_and_is_dated_from_its_start() {
-    for (minutes_apart, is_lost) in [(5, true), (6, false)] {
-        let mut cluster = with_keys(1000);
-        cluster.delete("/app/", 990..1000);
-        cluster.poll_with_census();
-        let (revision, mut loss) = (cluster.revision(), None);
-
-        // The cluster was idle, so nothing was read for a day.
-        cluster.wait(24 * 60 * MINUTE);
-        for part in [0..300, 300..550, 550..800] {
-            cluster.delete("/app/", part);
-            loss = cluster.poll_with_census();
-            cluster.wait(minutes_apart * MINUTE - 1);
-        }
-        assert_eq!(loss.is_some(), is_lost);
-        assert_eq!(cluster.record.data_loss.map(|loss| loss.before.revision), is_lost.then_some(revision));
-    }
-}
-
-#[test]
-fn continuing_deletion_extends_the_loss() {
-    let mut cluster = with_keys(100);
-    let mut end_after = |deleted, minutes| {
-        cluster.wait(minutes * MINUTE - 1);
-        cluster.delete("/app/", deleted);
-        cluster.poll();
-        cluster.record.data_loss.as_ref().unwrap().after.revision
-    };
-
-    let ends = [end_after(0..80, 1), end_after(80..90, 10), end_after(0..0, 1), end_after(90..100, 10)];
-    assert_eq!(ends, [102, 103, 103, 103]);
-}
-
-#[test]
-fn count_is_estimated_between_censuses() {
-    let mut cluster = with_keys(3200);
-    cluster.delete("/app/", 0..800);
-    cluster.poll();
-    assert_eq!((cluster.censuses, cluster.record.data.as_ref().unwrap().count.keys), (1, 2400));
-
-    cluster.delete("/app/", 800..1601);
-    cluster.poll();
-    assert_eq!((cluster.censuses, cluster.record.data.unwrap().count.keys), (2, 1599));
-}
-
-#[test]
-fn empty_cluster_needs_no_census() {
-    let cluster = with_keys(0);
-    let reading = DataReading { revision: cluster.revision(), log: cluster.log, ..DataReading::default() };
-    assert!(!cluster.record.data.unwrap().needs_census(&reading));
-}
-
-#[test]
-fn own_deletions_are_no_loss_but_excuse_no_others() {
-    let mut cluster = with_keys(1000);
-    cluster.delete("/app/", 0..500);
-    cluster.own_deletions = 500;
-    cluster.poll();
-    cluster.delete("/app/", 500..850);
-    assert_eq!(cluster.poll(), None);
-
-    cluster.delete("/app/", 850..900);
-    assert_eq!(cluster.poll_with_census(), Some(DataLossKind::Deleted));
-}
-
-#[test]
 fn loss_ends_when_the_keys_are_back() {
     let mut deleted = with_keys(320);
     deleted.delete("/app/", 0..320);
     deleted.poll();
-    deleted.put("/app/", 0..240);
+    deleted.put("/app/", 0..80);
     assert_eq!(deleted.poll(), Some(DataLossKind::Deleted));
-    deleted.put("/app/", 240..260);
+    deleted.put("/app/", 80..320);
     assert_eq!(deleted.poll(), None);
 
     let mut wiped = with_keys(10);
@@ -172,18 +90,16 @@ fn loss_ends_when_the_keys_are_back() {
 #[test]
 fn only_a_finished_restore_of_intact_data_ends_a_loss() {
     let mut cluster = with_keys(200);
-    cluster.delete("/app/", 0..200);
-    cluster.poll();
     cluster.wipe();
     assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
-    assert_eq!(cluster.record.losses().data.unwrap().before.keys, 200);
+    assert_eq!(cluster.record.data_losses[0].before.keys, 200);
 
     for (state, is_intact, is_lost) in [
         (OperationState::RolledBack, true, true),
         (OperationState::Done, false, true),
         (OperationState::FinishedManually, true, false),
     ] {
-        cluster.run(Kind::RestoreInPlace, state).restores_intact_snapshot = is_intact;
+        cluster.run(Kind::RestoreInPlace, state).restores = Some(RestoredSnapshot { after_loss: !is_intact, ..INTACT });
         assert_eq!(cluster.poll().is_some(), is_lost, "{state:?}");
     }
 }
@@ -338,31 +254,94 @@ fn restore_by_hand_repairs_a_loss_and_is_not_another() {
 }
 
 #[test]
-fn second_deletion_is_reported_after_the_first_is_repaired() {
-    let mut cluster = with_keys(200);
-    cluster.delete("/app/", 0..190);
-    cluster.poll();
-    let first_end = cluster.revision();
-    cluster.put("/other/", 0..200);
-    cluster.poll();
-    let second_start = cluster.revision();
-    cluster.delete("/other/", 0..200);
-    cluster.delete("/app/", 190..200);
-    cluster.poll();
-    assert_eq!(cluster.record.data_loss.as_ref().unwrap().after.revision, first_end);
-
-    cluster.put("/app/", 0..200);
-    cluster.poll();
-    assert_eq!(cluster.record.data_loss.unwrap().before.revision, second_start);
-}
-
-#[test]
 fn operation_that_keeps_the_data_hides_no_loss_and_acceptance_ends_it() {
     let mut cluster = with_keys(10);
     cluster.wipe();
     cluster.run(Kind::RollingRestart, OperationState::Done);
     assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
 
-    cluster.record.accept(FindingCode::DataLost, "");
+    cluster.record.accept(FindingCode::DataLost, "1");
     assert_eq!(cluster.poll(), None);
+}
+
+#[test]
+fn older_snapshot_is_a_loss_even_if_it_lacks_only_the_last_update() {
+    let mut cluster = with_keys(3000);
+    let older = cluster.clone();
+    cluster.put("/app/", 1234..1235);
+    cluster.poll_with_census();
+
+    cluster.restore(&older);
+    assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
+}
+
+#[test]
+fn repair_behind_a_host_lock_starts_the_record_again_only_once() {
+    let mut cluster = with_keys(50);
+    cluster.run(Kind::MaintainHost, OperationState::Waiting);
+    cluster.run(Kind::RepairCorruption, OperationState::Done);
+    assert_eq!(cluster.poll(), None);
+
+    cluster.wipe();
+    assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
+}
+
+#[test]
+fn restore_ends_only_the_loss_that_offers_its_snapshot() {
+    let mut cluster = with_keys(10);
+    for prefix in ["/second/", "/third/"] {
+        cluster.wipe();
+        cluster.poll();
+        cluster.put(prefix, 0..10);
+        cluster.age();
+    }
+    let at = cluster.record.data_losses[1].before.at;
+    let remaining = |snapshot| {
+        let mut cluster = cluster.clone();
+        cluster.run(Kind::RestoreInPlace, OperationState::Done).restores = Some(snapshot);
+        cluster.poll();
+        Vec::from_iter(cluster.record.data_losses.iter().map(|loss| loss.number))
+    };
+
+    assert_eq!(remaining(INTACT), [2]);
+    assert_eq!(remaining(RestoredSnapshot { at, after_loss: true }), [1]);
+    assert_eq!(remaining(RestoredSnapshot { at: at.plus_millis(1), after_loss: true }), [1, 2]);
+}
+
+#[test]
+fn comparison_that_keeps_failing_is_a_finding_until_it_succeeds() {
+    let mut cluster = with_keys(10);
+    let mut fail_after = |minutes| {
+        cluster.wait(minutes * MINUTE);
+        cluster.record = cluster.record.compare(&Observed { error: Some("timed out"), ..cluster.observed(None) });
+        model::findings(&cluster).iter().any(|finding| finding.code == FindingCode::LossDetectionFailed)
+    };
+    assert_eq!([fail_after(9), fail_after(4), fail_after(1)], [false, false, true]);
+
+    cluster.poll();
+    assert_eq!(cluster.record.failure, None);
+}
+
+#[test]
+fn record_with_two_open_losses_of_release_0_7_opens() {
+    let count = |keys: u64, at: i64| serde_json::json!({"keys": keys, "revision": 1, "at": at});
+    let witnesses = serde_json::json!([{"key": "/app/000001", "create_revision": 3, "mod_revision": 3}]);
+    let loss = |kind: &str, at| serde_json::json!({"kind": kind, "before": count(200, at), "after": count(0, at + 1), "witnesses": witnesses});
+    let stored = serde_json::json!({
+        "operations_seen": 0, "tolerance": null, "patroni": {},
+        "data": {
+            "count": count(0, 9), "log": {"cluster_id": 1, "term": 2, "index": 1},
+            "witnesses": [], "sampled": 0, "listed": 0, "higher": [[count(200, 5), 6]], "excused": 0,
+        },
+        "data_loss": loss("deleted", 3), "later_loss": loss("replaced", 5),
+    });
+    let mut cluster = Simulation::new(3);
+    cluster.record = Expected::from_json(&stored.to_string()).unwrap();
+    assert_eq!(cluster.record.intact_times(), [3, 5, 9].map(Timestamp));
+
+    cluster.put("/other/", 0..10);
+    assert_eq!(cluster.lost_folders(), ["", ""]);
+    cluster.delete("/other/", 0..10);
+    cluster.poll();
+    assert_eq!(Vec::from_iter(cluster.record.data_losses.iter().map(DataLoss::subject)), ["", "1", "2"]);
 }

@@ -6,9 +6,8 @@ use crate::clusters::expected::DataLoss;
 use crate::clusters::space::{DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams};
 use crate::etcd::auth::AuthenticationParams;
 use crate::etcd::version::Version;
-use crate::ids::TimelineId;
 use crate::json_u64::JsonU64;
-use crate::keys::{Key, UndoChangesParams};
+use crate::keys::UndoChangesParams;
 use crate::operations::OperationParams as Params;
 use crate::operations::install::InstallMember;
 use crate::operations::membership::{
@@ -89,15 +88,15 @@ pub(super) fn restore(view: &ClusterView, snapshot: SnapshotId) -> Params {
     })
 }
 
-pub(super) fn undo(view: &ClusterView, loss: &DataLoss, timeline: Option<TimelineId>) -> Params {
+pub(super) fn undo(view: &ClusterView, loss: &DataLoss) -> Params {
     Params::UndoChanges(UndoChangesParams {
         cluster: view.id.clone(),
         from_revision: JsonU64(loss.before.revision + 1),
         to_revision: JsonU64(loss.after.revision),
-        prefix: Key::default(),
+        prefix: loss.folder.clone(),
         include_leased: false,
         only_deleted: true,
-        timeline,
+        timeline: None,
         snapshot: None,
     })
 }

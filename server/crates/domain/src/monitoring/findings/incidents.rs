@@ -27,6 +27,10 @@ fn precision(finding: &Finding) -> u8 {
 /// Alerts are stored and sent to readers without a role.
 fn without_values(mut alert: Alert) -> Alert {
     alert.finding.hide_values();
+    // The name of a lost folder is stored only in the encrypted record.
+    if alert.finding.code == Code::KeysDeleted {
+        alert.finding.hide_keys(|_| false);
+    }
     alert
 }
 

@@ -4,19 +4,23 @@ use super::{ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
 use crate::Timestamp;
 use crate::backups::before_loss::BackupsBeforeLoss;
 use crate::clusters::baseline::VolumeChange;
-use crate::clusters::expected::{DataLoss, DataLossKind, ExpectedTolerance};
+use crate::clusters::expected::{ComparisonFailure, DataLoss, DataLossKind, ExpectedTolerance};
 use crate::monitoring::diagnosis::Data;
 use crate::operations::OperationKind;
 use crate::plural::{format_count, join_with_and, pluralize, pluralize_grouped};
 
 /// Longer than a failover.
 const LEADERLESS_MILLIS: u64 = 60_000;
+const FAILING_MILLIS: u64 = 5 * 60_000;
 
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let losses = observed.losses;
     let leaderless = losses.patroni.iter().filter(|(_, since)| observed.now.since(*since) >= LEADERLESS_MILLIS);
 
-    let mut findings = Vec::from_iter(losses.data.as_ref().map(|loss| data_finding(loss, observed)));
+    let failure = losses.failure.as_ref().filter(|failure| failure.until.since(failure.since) >= FAILING_MILLIS);
+
+    let mut findings = Vec::from_iter(losses.data_losses.iter().map(|(loss, kept)| data_finding(loss, kept, observed)));
+    findings.extend(failure.map(failure_finding));
     findings.extend(losses.tolerance.as_ref().map(|tolerance| tolerance_finding(tolerance, observed)));
     findings.extend(losses.volumes.iter().map(|(member, change)| volume_finding(member, change)));
     findings.extend(leaderless.map(|(prefix, since)| patroni_finding(prefix, *since)));
@@ -27,35 +31,52 @@ fn minute(at: Timestamp) -> String {
     format!("{} UTC", &at.to_utc_text()[..16])
 }
 
-fn data_finding(loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
-    let DataLoss { before, after, .. } = loss;
-    let (had, left, at) = (pluralize_grouped(before.keys, "key"), format_count(after.keys), minute(after.at));
-    let (code, evidence) = match loss.kind {
-        DataLossKind::Deleted => (Code::KeysDeleted, format!("Of {had} without a lease, {left} remained at {at}.")),
-        DataLossKind::Replaced => {
-            let (from, to) = (format_count(before.revision), format_count(after.revision));
-            let sign = match after.revision < before.revision {
-                true => format!("its revision had gone back from {from} to {to}"),
-                false => format!("its history up to revision {from} had been replaced"),
-            };
-            let keys = if after.keys < before.keys {
-                format!(" Of {had} without a lease, it had {left}.")
-            } else {
-                String::new()
-            };
-            (Code::DataLost, format!("The cluster no longer has its data: at {at}, {sign}.{keys}"))
-        }
+fn data_finding(loss: &DataLoss, backups: &BackupsBeforeLoss, observed: &ClusterObservation<'_>) -> Finding {
+    let finding = match loss.kind {
+        DataLossKind::Deleted => deletion_finding(loss),
+        DataLossKind::Replaced => Finding::new(Code::DataLost, Severity::Critical, replacement_evidence(loss)),
     };
 
-    let mut finding = with_backups(Finding::new(code, Severity::Critical, evidence), loss, observed);
+    let mut finding = with_backups(finding.with_subject(loss.subject()), loss, backups, observed);
     if has_missing_volume(observed) {
         finding.withhold_fix("Mount the missing data disk first, because it probably has the data.");
     }
     finding
 }
 
-fn with_backups(mut finding: Finding, loss: &DataLoss, observed: &ClusterObservation<'_>) -> Finding {
-    let BackupsBeforeLoss { snapshot, threat, timeline, can_undo } = &observed.losses.backups;
+fn deletion_finding(loss: &DataLoss) -> Finding {
+    let DataLoss { folder, before, after, .. } = loss;
+    let severity = if folder.is_empty() { Severity::Critical } else { Severity::Warning };
+    let mut finding = Finding::new(Code::KeysDeleted, severity, "");
+
+    let place = if folder.is_empty() { "the cluster".to_owned() } else { finding.quote(folder) };
+    let (had, left, at) = (pluralize_grouped(before.keys, "key"), format_count(after.keys), minute(after.at));
+    finding.explain(&format!("Of {had} without a lease in {place}, {left} remained at {at}."));
+    finding
+}
+
+fn replacement_evidence(loss: &DataLoss) -> String {
+    let DataLoss { before, after, .. } = loss;
+    let (from, to) = (format_count(before.revision), format_count(after.revision));
+    let sign = match after.revision < before.revision {
+        true => format!("its revision had gone back from {from} to {to}"),
+        false => format!("its history up to revision {from} had been replaced"),
+    };
+
+    let (had, left) = (pluralize_grouped(before.keys, "key"), format_count(after.keys));
+    let keys =
+        if after.keys < before.keys { format!(" Of {had} without a lease, it had {left}.") } else { String::new() };
+    format!("The cluster no longer has its data: at {}, {sign}.{keys}", minute(after.at))
+}
+
+fn with_backups(
+    mut finding: Finding,
+    loss: &DataLoss,
+    backups: &BackupsBeforeLoss,
+    observed: &ClusterObservation<'_>,
+) -> Finding {
+    let BackupsBeforeLoss { snapshot, threat, timeline, can_undo } = backups;
+    let is_deletion = loss.kind == DataLossKind::Deleted;
     if *can_undo {
         finding.advise("The continuous backup can undo the deletion.");
     } else if let Some(snapshot) = snapshot {
@@ -63,19 +84,30 @@ fn with_backups(mut finding: Finding, loss: &DataLoss, observed: &ClusterObserva
             snapshot.content.as_ref().map(|content| format!(" with {}", pluralize_grouped(content.keys.0, "key")));
         let (keys, at) = (keys.unwrap_or_default(), minute(snapshot.at));
         finding.advise(&format!("The last snapshot from before, of {at}{keys}, is kept."));
-        if timeline.is_some() && snapshot.revision.is_none_or(|revision| revision.0 < loss.before.revision) {
+        let is_older = snapshot.revision.is_none_or(|revision| revision.0 < loss.before.revision);
+        if timeline.is_some() && is_older && !is_deletion {
             finding.add_sentence("A point-in-time restore on the Backups tab also brings back later writes.");
         }
+    } else if is_deletion {
+        finding.advise("The console has no backup from before. Recreate the keys before etcd compacts its history.");
     } else {
         finding.advise("The console has no snapshot from before. Upload one, or import the keys.");
     }
     threat.iter().for_each(|threat| finding.advise(threat));
 
     match snapshot {
-        _ if *can_undo => finding.with_fix(fixes::undo(observed.view, loss, timeline.clone())),
+        _ if is_deletion => finding.with_fix(fixes::undo(observed.view, loss)),
         Some(snapshot) => finding.with_fix(fixes::restore(observed.view, snapshot.id.clone())),
         None => finding,
     }
+}
+
+fn failure_finding(failure: &ComparisonFailure) -> Finding {
+    let ComparisonFailure { since, error, .. } = failure;
+    let problem = format!("The console has been unable to read the keys since {}: {error}.", minute(*since));
+    Finding::new(Code::LossDetectionFailed, Severity::Warning, problem)
+        .with_impact("A loss of keys can go unreported.")
+        .with_advice("Check the members' load, and the permissions of the console's etcd user.")
 }
 
 fn has_missing_volume(observed: &ClusterObservation<'_>) -> bool {

@@ -209,6 +209,10 @@ impl Finding {
     pub fn hide_keys(&mut self, is_visible: impl Fn(&Key) -> bool) {
         // One name can contain another.
         self.keys.sort_by_key(|key| std::cmp::Reverse(key.0.len()));
+        if self.code == FindingCode::KeysDeleted && !self.keys.iter().all(&is_visible) {
+            // The parameters name the folder too.
+            (self.fix, self.fix_params) = (None, None);
+        }
         for key in self.keys.extract_if(.., |key| !is_visible(key)) {
             let details = self.details.iter_mut().map(|detail| &mut detail.text);
             for text in [&mut self.evidence, &mut self.problem, &mut self.advice].into_iter().chain(details) {

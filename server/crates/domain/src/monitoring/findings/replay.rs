@@ -83,6 +83,10 @@ impl RuleInput {
             *prefix = Key(HIDDEN.into());
         }
 
+        for (loss, _) in self.losses.data_losses.iter_mut().filter(|(loss, _)| !loss.folder.is_empty()) {
+            loss.folder = Key(HIDDEN.into());
+        }
+
         if let Some(operation) = &mut self.operation
             && OperationKind::parse(&operation.kind).is_none_or(|kind| kind.properties().changes_keys)
         {

@@ -60,10 +60,10 @@ findings! {
     DataLost = "data_lost", "Data lost", "losses#lost-data",
         LOSS.hazard().escalates().failure().delays(0, 10),
         ["The cluster has started over without its data, or with older data", "Critical", "`restore_in_place`"];
-    KeysDeleted = "keys_deleted", "Most keys deleted", "losses#deleted-keys",
-        LOSS.hazard().part_of(C::DataLost).delays(0, 10),
-        ["Four fifths of at least 100 keys without a lease were deleted within ten minutes",
-         "Critical", "`undo_changes` or `restore_in_place`"];
+    KeysDeleted = "keys_deleted", "Keys deleted", "losses#deleted-keys",
+        LOSS.hazard().delays(0, 10),
+        ["Four fifths of a folder's keys were deleted within ten minutes",
+         "Warning; critical for the whole keyspace", "`undo_changes`"];
     Corrupt = "corrupt", "CORRUPT alarm", "maintenance#repair-corruption",
         POLLS.failure().delays(3, 3),
         ["etcd has raised the `CORRUPT` alarm", "Critical", "`repair_corruption`"];
@@ -116,6 +116,9 @@ findings! {
     PatroniLeaderLost = "patroni_leader_lost", "Patroni has no leader", "losses#patroni-without-a-leader",
         LOSS.hidden_by(&[C::NoQuorum, C::Unreachable]).failure().delays(15, 10),
         ["A known Patroni cluster has had no leader key for a minute, and is not paused", "Warning", "Check Patroni"];
+    LossDetectionFailed = "loss_detection_failed", "Cannot check for lost keys", "losses#failed-comparison",
+        POLLS.hidden_by(&[C::NoQuorum, C::Unreachable, C::LoginFailed]).delays(3, 10),
+        ["Each comparison of the keys with their record has failed for five minutes", "Warning", "Correct the quoted error"];
     // Several samples have already confirmed the findings about activity.
     MemberFlapping = "member_flapping", "Member keeps crashing", "activity#findings",
         ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberDown).failure().delays(0, 60),

@@ -6,7 +6,7 @@ use super::*;
 use crate::backups::before_loss::always_kept;
 use crate::backups::snapshots::{Snapshot, SnapshotOrigin};
 use crate::fixtures;
-use crate::monitoring::findings::{ClusterObservation, evaluate};
+use crate::monitoring::findings::{ClusterObservation, Finding, evaluate};
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -42,6 +42,12 @@ struct Truth {
     lacks_members: bool,
 }
 
+fn accept_data_losses(cluster: &mut Simulation) {
+    for loss in cluster.record.data_losses.clone() {
+        cluster.record.accept(FindingCode::DataLost, &loss.subject());
+    }
+}
+
 fn apply(event: Event, cluster: &mut Simulation, truth: &mut Truth, full: &Simulation) {
     let (size, before) = (cluster.view.members.len() as u8, cluster.now);
     match event {
@@ -54,14 +60,19 @@ fn apply(event: Event, cluster: &mut Simulation, truth: &mut Truth, full: &Simul
         }
         Event::OurDeletionAndImport if truth.data_lost_after.is_none() => {
             cluster.delete("/app/", 0..KEYS);
-            cluster.run(Kind::DeleteKeys, OperationState::Done);
+            cluster.run(Kind::DeleteKeys, OperationState::Done).deletes = Some(all_under("/app/"));
             cluster.poll();
             cluster.put("/app/", 0..KEYS);
             cluster.run(Kind::ImportKeys, OperationState::Done);
+            cluster.age();
         }
         Event::OurRestore | Event::Repair => {
             cluster.restore(full);
-            cluster.run(Kind::RestoreInPlace, OperationState::Done).restores_intact_snapshot = true;
+            cluster.run(Kind::RestoreInPlace, OperationState::Done).restores = Some(INTACT);
+            // The later losses are of the keys that clients wrote in between.
+            cluster.poll();
+            assert!(cluster.record.lost_after().is_none_or(|at| Some(at) > truth.data_lost_after));
+            accept_data_losses(cluster);
             truth.data_lost_after = None;
         }
         Event::OurRemovalAndAddition if size == 3 => {
@@ -95,9 +106,10 @@ fn apply(event: Event, cluster: &mut Simulation, truth: &mut Truth, full: &Simul
         }
 
         Event::Accept => {
-            cluster.record.accept(FindingCode::DataLost, "");
+            accept_data_losses(cluster);
             cluster.record.accept(FindingCode::ToleranceLost, "");
             cluster.put("/app/", 0..KEYS);
+            cluster.age();
             *truth = Truth::default();
         }
         _ => {}
@@ -110,8 +122,8 @@ fn apply(event: Event, cluster: &mut Simulation, truth: &mut Truth, full: &Simul
     }
 }
 
-fn reported(cluster: &Simulation) -> [bool; 2] {
-    let evaluation = evaluate(&ClusterObservation {
+pub fn findings(cluster: &Simulation) -> Vec<Finding> {
+    evaluate(&ClusterObservation {
         view: &cluster.view,
         recent: &Default::default(),
         backups: None,
@@ -125,8 +137,13 @@ fn reported(cluster: &Simulation) -> [bool; 2] {
         tasks: &[],
         thresholds: &Default::default(),
         now: cluster.now,
-    });
-    let has = |code| evaluation.findings.iter().any(|finding| finding.code == code);
+    })
+    .findings
+}
+
+fn reported(cluster: &Simulation) -> [bool; 2] {
+    let findings = findings(cluster);
+    let has = |code| findings.iter().any(|finding| finding.code == code);
     [has(FindingCode::DataLost) || has(FindingCode::KeysDeleted), has(FindingCode::ToleranceLost)]
 }
 
@@ -160,7 +177,7 @@ proptest! {
             let snapshot = Snapshot { at: cluster.now, origin: SnapshotOrigin::Manual, ..fixtures::snapshot() };
             let after_loss = cluster.poll_with_census().is_some();
             snapshots.insert(0, Snapshot { after_loss, ..snapshot });
-            let kept: Vec<_> = always_kept(&snapshots, cluster.record.intact_until()).iter().map(|row| row.at).collect();
+            let kept: Vec<_> = always_kept(&snapshots, &cluster.record.intact_times()).iter().map(|row| row.at).collect();
             snapshots.retain(|row| kept.contains(&row.at));
 
             prop_assert_eq!(reported(&cluster), [truth.data_lost_after.is_some(), truth.lacks_members], "{:?}", event);

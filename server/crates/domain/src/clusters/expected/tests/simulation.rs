@@ -2,7 +2,7 @@
 
 use super::super::*;
 use crate::fixtures;
-use crate::keys::Key;
+use crate::operations::{OperationKind as Kind, OperationState};
 use std::ops::Range;
 
 pub const MINUTE: i64 = 60_000;
@@ -24,12 +24,13 @@ pub struct Simulation {
 
     pub record: Expected,
     pub operations: Vec<OwnOperation>,
-    pub own_deletions: u64,
-    pub censuses: u32,
+    pub own_deletions: Vec<OwnDeletion>,
+    /// The number of keys that the console has listed.
+    pub listed: u64,
     pub now: Timestamp,
 }
 
-fn key(prefix: &str, number: u64) -> Key {
+pub fn key(prefix: &str, number: u64) -> Key {
     Key(format!("{prefix}{number:06}").into_bytes())
 }
 
@@ -45,8 +46,8 @@ impl Simulation {
             patroni: Vec::new(),
             record: Expected::default(),
             operations: Vec::new(),
-            own_deletions: 0,
-            censuses: 0,
+            own_deletions: Vec::new(),
+            listed: 0,
             now: Timestamp(0),
         };
         cluster.resize(voters);
@@ -101,7 +102,7 @@ impl Simulation {
 
     pub fn run(&mut self, kind: Kind, state: OperationState) -> &mut OwnOperation {
         let seq = self.operations.len() as i64 + 1;
-        self.operations.push(OwnOperation { seq, kind, state, restores_intact_snapshot: false });
+        self.operations.push(OwnOperation { seq, kind, state, restores: None, deletes: None });
         self.operations.last_mut().unwrap()
     }
 
@@ -118,6 +119,21 @@ impl Simulation {
         self.record.losses().tolerance.map(|tolerance| (tolerance.lasting, tolerance.expected))
     }
 
+    /// Lets the present keys become lasting ones.
+    pub fn age(&mut self) {
+        self.poll_with_census();
+        self.wait(5 * MINUTE);
+        self.poll_with_census();
+    }
+
+    /// The folders of the open losses, after the next routine comparison.
+    pub fn lost_folders(&mut self) -> Vec<String> {
+        self.wait(5000);
+        self.poll();
+        self.record.data_losses.iter().map(|loss| loss.folder.to_string()).collect()
+    }
+
+    /// Returns the worst open loss.
     pub fn poll(&mut self) -> Option<DataLossKind> {
         self.compare(false)
     }
@@ -126,9 +142,9 @@ impl Simulation {
         self.compare(true)
     }
 
-    fn observed<'a>(&'a self, data: Option<&'a DataReading>) -> Observed<'a> {
+    pub fn observed<'a>(&'a self, data: Option<&'a DataReading>) -> Observed<'a> {
         let operations = &self.operations[self.record.operations_seen as usize..];
-        Observed { view: &self.view, operations, data, own_deletions: self.own_deletions, now: self.now }
+        Observed { view: &self.view, operations, data, error: None, own_deletions: &self.own_deletions, now: self.now }
     }
 
     fn witness(&self, key: &Key, revision: u64) -> Option<Witness> {
@@ -140,25 +156,34 @@ impl Simulation {
     fn compare(&mut self, is_census_due: bool) -> Option<DataLossKind> {
         self.wait(1);
         let (base, revision) = (self.record.compare(&self.observed(None)), self.revision);
-        let found = base.witnesses().filter_map(|witness| self.witness(&witness.key, revision)).collect();
-        let mut reading =
-            DataReading { revision, log: self.log, found, patroni: self.patroni.clone(), ..DataReading::default() };
-
-        if let Some(data) = base.data.as_ref().filter(|data| (self.compacted..=revision).contains(&data.count.revision))
-        {
-            let lost = data.lost_witnesses(&reading).next().cloned();
-            reading.denies_past = lost.is_some_and(|lost| self.witness(&lost.key, data.count.revision) != Some(lost));
+        let found = base.witnesses().into_iter().filter_map(|key| Some((key.clone(), self.witness(key, revision)?)));
+        let mut reading = DataReading {
+            revision,
+            last_revision: revision,
+            log: self.log,
+            found: found.collect(),
+            patroni: self.patroni.clone(),
+            ..DataReading::default()
+        };
+        if let Some((lost, then)) = base.data.as_ref().and_then(|data| data.past_to_check(&reading)) {
+            reading.denies_past = then >= self.compacted && self.witness(&lost.key, then) != Some(lost);
         }
-        if is_census_due || base.data.as_ref().is_none_or(|data| data.listed < 100 || data.needs_census(&reading)) {
-            let sample = self.keys.keys().step_by(self.keys.len().div_ceil(32).max(1));
-            let (keys, witnesses) = (self.keys.len() as u64, sample.filter_map(|key| self.witness(key, revision)));
-            reading.census = Some(Census { keys, listed: keys, witnesses: witnesses.collect() });
-            self.censuses += 1;
+
+        let is_census_due = is_census_due || base.data.as_ref().is_none_or(|data| data.listed <= 1000);
+        if let Some(mut census) = base.census(Some(&reading).filter(|_| !is_census_due), self.now) {
+            for (key, &(create_revision, mod_revision)) in &self.keys {
+                if census.covers(key.as_bytes()) {
+                    census.add(&Witness { key: key.clone(), create_revision, mod_revision });
+                    census.listed += 1;
+                }
+            }
+            self.listed += census.listed;
+            reading.census = Some(census);
         }
 
         // The record survives a restart of the console.
         let stored = serde_json::to_string(&self.record.compare(&self.observed(Some(&reading)))).unwrap();
-        (self.record, self.own_deletions) = (serde_json::from_str(&stored).unwrap(), 0);
-        self.record.data_loss.as_ref().map(|loss| loss.kind)
+        (self.record, self.own_deletions) = (Expected::from_json(&stored).unwrap(), Vec::new());
+        self.record.data_losses.iter().map(|loss| loss.kind).max()
     }
 }
