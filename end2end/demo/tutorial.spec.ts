@@ -100,7 +100,7 @@ test("the tutorial works as written", async ({ page }) => {
     await button(changes.getByRole("row", { name: "/config/" }), "Show keys").click();
     await expect(changes.getByText("changed 6 keys under /config/: 0 puts, 6 deletes")).toBeVisible();
     await screenshot(page, "changes", changes);
-    await link(changes, "Undo these changes").click();
+    await link(changes, "Restore deleted keys").click();
     await expect(page.getByRole("region", { name: "Outcome", exact: true })).toContainText(label("6 to recreate"));
     await start("Undo changes");
     await expectOutcome(link(page, "View keys"), 120_000);

@@ -23,7 +23,13 @@ test("a deletion is found on the timeline, and the snapshot before it is built",
     for (const key of ["End", "Shift+ArrowLeft", "Shift+ArrowLeft", "Enter"]) await timeline.press(key);
     await changes.getByRole("row", { name: "/recorded/" }).getByRole("button", { name: "Show keys" }).click();
     await expect(changes.getByText("changed 1 key under /recorded/: 0 puts, 1 delete")).toBeVisible();
-    await expect(changes.getByRole("link", { name: "Undo these changes" })).toHaveAttribute("href", /\/change\/undo_changes\/all\?params=/);
+    const restore = changes.getByRole("link", { name: "Restore deleted keys" });
+    await expect(restore).toHaveClass(/primary/);
+    const onlyDeleted = async (name: string) => {
+      const href = await changes.getByRole("link", { name }).getAttribute("href");
+      return JSON.parse(new URL(href ?? "", page.url()).searchParams.get("params") ?? "").only_deleted;
+    };
+    expect([await onlyDeleted("Restore deleted keys"), await onlyDeleted("Undo all changes")]).toEqual([true, false]);
     await shotsWideAndNarrow(page, "point-in-time");
 
     const row = changes.getByRole("row", { name: "/recorded/app/config" });
@@ -38,6 +44,11 @@ test("a deletion is found on the timeline, and the snapshot before it is built",
     await dialog.getByLabel("Record every revision").uncheck();
     await dialog.getByRole("button", { name: "Save" }).click();
     await expect(panel.getByText(/^Off:/)).toBeVisible();
+
+    await restore.click();
+    const outcome = page.getByRole("region", { name: "Outcome", exact: true });
+    await expect(outcome).toContainText("1 to recreate");
+    await expect(outcome).toContainText("Source: the continuous backup");
   } finally {
     // Later tests share this cluster, and expect no recording.
     await server.api.call("PUT", `/clusters/${cluster.id}/continuous-backup`, { enabled: false });

@@ -213,14 +213,14 @@ impl MemberClient {
         Ok(())
     }
 
-    /// Reads several keys and returns those that exist, in the order of `keys`. At most 128 keys are allowed (etcd's
-    /// default `--max-txn-ops`).
-    pub async fn get_many(&self, keys: &[&[u8]], deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
+    /// Reads several keys with the options of `like`, and returns those that exist, in the order of `keys`. The
+    /// member's `--max-txn-ops` limits their number.
+    pub async fn get_many(&self, keys: &[&[u8]], like: &Range, deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
         let version = self.status(deadline).await.ok().and_then(|reply| reply.status.version.parse().ok());
-        self.get_many_like(keys, &Range::default(), version, deadline).await
+        self.get_many_like(keys, like, version, deadline).await
     }
 
-    /// Like [`Self::get_many`], with the options of `like`. It is one transaction if that is safe on the member's `version`.
+    /// Like [`Self::get_many`], for a known `version`. It is one transaction if that is safe on that version.
     pub async fn get_many_like(
         &self,
         keys: &[&[u8]],

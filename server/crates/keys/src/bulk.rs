@@ -9,7 +9,7 @@ use crate::files::{
 };
 use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
 use quorate_etcd::pager::reduced_limit;
-use quorate_etcd::{EtcdError, MemberClient, Pair, PutLease};
+use quorate_etcd::{EtcdError, MemberClient, Pair, PutLease, Range};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -107,13 +107,23 @@ pub async fn read_existing(
     records: &[KeyRecord],
     deadline: Duration,
 ) -> Result<BTreeMap<Vec<u8>, Pair>, EtcdError> {
+    read_existing_like(client, records, &Range::default(), deadline).await
+}
+
+/// Like [`read_existing`], with the options of `like`.
+pub(crate) async fn read_existing_like(
+    client: &MemberClient,
+    records: &[KeyRecord],
+    like: &Range,
+    deadline: Duration,
+) -> Result<BTreeMap<Vec<u8>, Pair>, EtcdError> {
     let keys: Vec<&[u8]> = records.iter().map(|record| record.key.as_bytes()).collect();
     let mut existing = BTreeMap::new();
     let mut batch_size = keys.len().max(1);
     let mut offset = 0;
     while offset < keys.len() {
         let batch = &keys[offset..(offset + batch_size).min(keys.len())];
-        match client.get_many(batch, deadline).await {
+        match client.get_many(batch, like, deadline).await {
             Ok(pairs) => {
                 existing.extend(pairs.into_iter().map(|pair| (pair.key.clone(), pair)));
                 offset += batch.len();

@@ -1,11 +1,13 @@
 //! Decides what `undo_changes` does with each key that a range of revisions changed. The plan and the operation share
 //! these rules.
 
-use crate::bulk::{BATCH_BYTES, BATCH_KEYS};
+use crate::RangeReader;
+use crate::bulk::{BATCH_BYTES, BATCH_KEYS, batches, read_existing_like};
 use crate::files::KeyRecord;
 use quorate_domain::keys::Key;
-use quorate_etcd::Pair;
+use quorate_etcd::{EtcdError, MemberClient, Pair, Range};
 use std::io;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// A key that a range of revisions changed. A missing record means that the key did not exist.
@@ -22,6 +24,8 @@ pub struct KeyChange {
 /// The keys that a range of revisions changed, sorted by key. Only a few batches are in memory.
 pub struct KeyChanges {
     pub count: u64,
+    /// Describes the origin of the values and their age.
+    pub source: String,
     /// The last revision that was searched for later changes.
     pub last_checked_revision: u64,
     batches: mpsc::Receiver<io::Result<Vec<KeyChange>>>,
@@ -45,6 +49,7 @@ impl KeyChanges {
     /// Reads `changes` on a thread that may block.
     pub fn new(
         mut changes: impl ExactSizeIterator<Item = io::Result<KeyChange>> + Send + 'static,
+        source: String,
         last_checked_revision: u64,
     ) -> Self {
         let count = changes.len() as u64;
@@ -52,7 +57,55 @@ impl KeyChanges {
         tokio::task::spawn_blocking(move || {
             while changes.len() > 0 && sender.blocking_send(read_batch(&mut changes)).is_ok() {}
         });
-        Self { count, last_checked_revision, batches }
+        Self { count, source, last_checked_revision, batches }
+    }
+
+    /// Reads all keys that `prefix` had before the range from etcd's own history. The `after` records have no values,
+    /// so they only show which keys the range deleted.
+    pub async fn from_cluster(
+        client: MemberClient,
+        prefix: &Key,
+        (from, to): (u64, u64),
+        deadline: Duration,
+    ) -> Result<Self, EtcdError> {
+        let before = from.max(2) - 1;
+        let range = (prefix.0.clone(), prefix.prefix_end().map(|end| end.0));
+        let mut reader = RangeReader::new(vec![range], Some(before), false);
+        let mut page = reader.fetch_page(&client, deadline).await?;
+        // The first response counts the whole range.
+        let (count, source) =
+            (page.count, format!("etcd's own history at revision {before}, the last before the range"));
+
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let at_end = Range { revision: to.cast_signed(), keys_only: true, ..Range::default() };
+            let read = async {
+                loop {
+                    reader.advance(&page);
+                    for batch in batches(page.pairs.into_iter().map(KeyRecord::from).collect()) {
+                        let mut after = read_existing_like(&client, &batch, &at_end, deadline).await?;
+                        let changes = batch.into_iter().map(|record| KeyChange {
+                            key: record.key.clone(),
+                            after: after.remove(record.key.as_bytes()).map(KeyRecord::from),
+                            before: Some(record),
+                            changed_later: false,
+                        });
+                        let changes: Vec<KeyChange> = changes.collect();
+                        if sender.send(Ok(changes)).await.is_err() {
+                            return Ok(());
+                        }
+                    }
+                    if reader.is_done() {
+                        return Ok::<(), EtcdError>(());
+                    }
+                    page = reader.fetch_page(&client, deadline).await?;
+                }
+            };
+            if let Err(error) = read.await {
+                let _ = sender.send(Err(io::Error::other(error.to_string()))).await;
+            }
+        });
+        Ok(Self { count, source, last_checked_revision: to, batches: receiver })
     }
 
     pub async fn next_batch(&mut self) -> Result<Option<Vec<KeyChange>>, String> {
@@ -77,11 +130,6 @@ impl RevertAction {
         matches!(self, Self::Recreate | Self::Overwrite | Self::Delete)
     }
 
-    /// With `only_deleted`, the keys that the range created or overwrote stay as they are.
-    pub fn limited(self, only_deleted: bool) -> Self {
-        if only_deleted && matches!(self, Self::Overwrite | Self::Delete) { Self::SkipWritten } else { self }
-    }
-
     pub fn label(self) -> &'static str {
         match self {
             Self::Recreate => "to recreate",
@@ -101,9 +149,12 @@ impl KeyChange {
         KeyRecord { key: self.key.clone(), ..KeyRecord::default() }
     }
 
-    pub fn decide(&self, current: Option<&Pair>, include_leased: bool) -> RevertAction {
+    /// With `only_deleted`, the keys that exist at the end of the range stay as they are.
+    pub fn decide(&self, current: Option<&Pair>, include_leased: bool, only_deleted: bool) -> RevertAction {
         let (before, after) = (self.before.as_ref(), self.after.as_ref());
-        if has_content(current, before) {
+        if only_deleted && after.is_some() {
+            RevertAction::SkipWritten
+        } else if has_content(current, before) {
             RevertAction::Same
         } else if self.changed_later || !is_unmodified(current, after) {
             RevertAction::SkipChanged
@@ -161,19 +212,42 @@ mod tests {
             (Some(&old), Some(&bad), Some(&rewritten), RevertAction::SkipChanged),
             (Some(&old), Some(&bad), Some(&other_timeline), RevertAction::SkipChanged),
         ] {
-            assert_eq!(change(before, after).decide(current, false), expected, "{before:?} {after:?} {current:?}");
+            assert_eq!(
+                change(before, after).decide(current, false, false),
+                expected,
+                "{before:?} {after:?} {current:?}"
+            );
         }
         let deleted_again = KeyChange { changed_later: true, ..change(Some(&old), None) };
-        assert_eq!(deleted_again.decide(None, false), RevertAction::SkipChanged);
+        assert_eq!(deleted_again.decide(None, false, false), RevertAction::SkipChanged);
+    }
+
+    #[test]
+    fn undo_of_deletions_only_recreates_missing_keys_without_a_lease() {
+        let (old, new, leased) = (pair("old", 3), pair("new", 5), Pair { lease: 9, ..pair("lock", 3) });
+        for (before, after, current, expected) in [
+            (Some(&old), None, None, RevertAction::Recreate),
+            (Some(&old), None, Some(&new), RevertAction::SkipChanged),
+            (Some(&leased), None, None, RevertAction::SkipLeased),
+            (Some(&old), Some(&new), Some(&new), RevertAction::SkipWritten),
+            (Some(&old), Some(&old), None, RevertAction::SkipWritten),
+            (None, Some(&new), Some(&new), RevertAction::SkipWritten),
+        ] {
+            assert_eq!(
+                change(before, after).decide(current, false, true),
+                expected,
+                "{before:?} {after:?} {current:?}"
+            );
+        }
     }
 
     #[test]
     fn leased_keys_are_reverted_only_on_request() {
         let leased = Pair { lease: 9, ..pair("lock", 5) };
         let (deleted, created) = (change(Some(&leased), None), change(None, Some(&leased)));
-        assert_eq!(deleted.decide(None, false), RevertAction::SkipLeased);
-        assert_eq!(deleted.decide(None, true), RevertAction::Recreate);
-        assert_eq!(created.decide(Some(&leased), false), RevertAction::SkipLeased);
-        assert_eq!(created.decide(Some(&leased), true), RevertAction::Delete);
+        assert_eq!(deleted.decide(None, false, false), RevertAction::SkipLeased);
+        assert_eq!(deleted.decide(None, true, false), RevertAction::Recreate);
+        assert_eq!(created.decide(Some(&leased), false, false), RevertAction::SkipLeased);
+        assert_eq!(created.decide(Some(&leased), true, false), RevertAction::Delete);
     }
 }

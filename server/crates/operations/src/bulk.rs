@@ -8,7 +8,7 @@ use crate::effect::{ClusterTarget, Effect, KeysCall, describe_prefix};
 use crate::error::CallError;
 use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
-use quorate_domain::KeyFileId;
+use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportAction, KUBERNETES_PREFIX, Key};
@@ -16,10 +16,12 @@ use quorate_domain::operations::acceptance::PERMANENT_KEYS;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_domain::plural::pluralize;
+use quorate_domain::{ClusterId, KeyFileId};
 use quorate_etcd::MemberClient;
 use quorate_keys::RangeReader;
 use quorate_keys::bulk::{self, Decision, ImportRules, invalid_reason, oversize_warning};
 use quorate_keys::files::{KeyRecord, with_record_number};
+use quorate_keys::revert::KeyChanges;
 use secrecy::ExposeSecret;
 use serde_json::Value;
 use std::collections::{BTreeSet, VecDeque};
@@ -146,6 +148,33 @@ impl Planner {
         let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
         let status = client.status(PROBE_TIMEOUT).await?;
         Ok(status.status.revision.0)
+    }
+
+    /// Reads the keys of an undo from a backup that has the range, or from `earlier`.
+    pub(crate) async fn keys_to_undo(
+        &self,
+        id: &ClusterId,
+        cluster: &ClusterTarget,
+        range: &ChangeRange,
+        only_deleted: bool,
+        earlier: Option<&EarlierState>,
+    ) -> Result<KeyChanges, CallError> {
+        let (timeline, snapshot) = match earlier {
+            None => {
+                let selection = if only_deleted { KeySelection::LastValues } else { KeySelection::Changed };
+                return self.snapshots.changed_keys(id, range, selection).await;
+            }
+            Some(EarlierState::Cluster) => {
+                let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
+                let prefix = range.prefix.clone().unwrap_or_default();
+                let revisions = (range.from_revision.0, range.to_revision.0);
+                return Ok(KeyChanges::from_cluster(client, &prefix, revisions, REQUEST_TIMEOUT).await?);
+            }
+            Some(EarlierState::Log(timeline)) => (Some(timeline.clone()), None),
+            Some(EarlierState::Snapshot(snapshot)) => (None, Some(snapshot.clone())),
+        };
+        let range = ChangeRange { timeline, snapshot, ..range.clone() };
+        self.snapshots.changed_keys(id, &range, KeySelection::Earlier).await
     }
 
     /// Predicts the effect of writing the records to `cluster`.

@@ -5,7 +5,7 @@ use crate::certificates::CertificateStore;
 use crate::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
 use crate::error::CallError;
 use async_trait::async_trait;
-use quorate_domain::backups::continuous::{ChangeRange, RecordingObstacle};
+use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection, RecordingObstacle};
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
@@ -230,7 +230,17 @@ pub trait SnapshotStore: Send + Sync {
     ) -> Result<ContentSummary, CallError>;
 
     /// Reads the keys that a range of revisions changed, from the continuous backup or from a snapshot's history.
-    async fn changed_keys(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<KeyChanges, CallError>;
+    async fn changed_keys(
+        &self,
+        cluster: &ClusterId,
+        range: &ChangeRange,
+        selection: KeySelection,
+    ) -> Result<KeyChanges, CallError>;
+
+    /// Returns the backups from before revision `from`, the most recent state first.
+    async fn earlier_backups(&self, _cluster: &ClusterId, _from: u64) -> Result<Vec<EarlierState>, CallError> {
+        Ok(Vec::new())
+    }
 
     /// Why continuous backup stays off in a cluster that is adopted under a name, or restored from a snapshot, or new.
     async fn recording_obstacle(

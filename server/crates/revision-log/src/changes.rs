@@ -5,7 +5,7 @@ use crate::history::History;
 use crate::key_table::KeyTable;
 use crate::segment::{KeyAndLease, KeyValue};
 use quorate_disk::CheckedFile;
-use quorate_domain::backups::continuous::{ChangeCount, ChangeSummary, MAX_LISTED_CHANGES};
+use quorate_domain::backups::continuous::{ChangeCount, ChangeSummary, KeySelection, MAX_LISTED_CHANGES};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use std::cmp::Reverse;
@@ -141,16 +141,19 @@ impl History {
         })
     }
 
-    /// Returns each key that the range changed and that `includes_key` accepts. Later changes are searched up to revision
-    /// `last`. `rows` is an empty scratch file, which keeps the values out of memory.
+    /// Returns each key of `selection` that `includes_key` accepts. Later changes are searched up to revision `last`.
+    /// `rows` is an empty scratch file, which keeps the values out of memory.
     pub fn changed_keys(
         &mut self,
+        selection: KeySelection,
         (from, to): (u64, u64),
         last: u64,
         rows: File,
         includes_key: impl Fn(&[u8]) -> bool,
     ) -> io::Result<ChangedKeys> {
-        self.require_revisions(from.saturating_sub(1), to)?;
+        let before = from.saturating_sub(1);
+        let (from, to, last) = if selection == KeySelection::Earlier { (0, before, before) } else { (from, to, last) };
+        self.require_revisions(before, to)?;
         let last = last.clamp(to, self.last_revision());
 
         let mut keys = KeyTable::<StoredChange>::default();
@@ -178,8 +181,15 @@ impl History {
                 && let Some(change) = keys.get_mut(&key)
             {
                 let bytes = u32::try_from(row.key_value.len()).map_err(io::Error::other)?;
-                let slot = if row.revision < from { &mut change.before } else { &mut change.after };
-                *slot = StoredRow { offset, bytes, is_put: !row.is_delete() };
+                let stored = StoredRow { offset, bytes, is_put: !row.is_delete() };
+                match selection {
+                    KeySelection::Earlier => {
+                        (change.before, change.after) = (stored, StoredRow { is_put: false, ..stored });
+                    }
+                    _ if row.revision < from => change.before = stored,
+                    KeySelection::LastValues if stored.is_put => (change.before, change.after) = (stored, stored),
+                    _ => change.after = stored,
+                }
                 offset += u64::from(bytes);
                 out.write_all(row.key_value)?;
             }
@@ -191,7 +201,8 @@ impl History {
         if puts.map(|row| u64::from(row.bytes)).sum::<u64>() > MAX_TOTAL_ROW_BYTES {
             return Err(io::Error::other("the changed keys and values exceed 1 GiB; select a narrower prefix"));
         }
-        let changes: Vec<StoredChange> = keys.into_sorted(|_| 0).map(|(_, change)| change).collect();
+        let mut changes: Vec<StoredChange> = keys.into_sorted(|_| 0).map(|(_, change)| change).collect();
+        changes.retain(|change| selection != KeySelection::Earlier || change.before.is_put);
         Ok(ChangedKeys { changes: changes.into_iter(), rows, last_checked_revision: last })
     }
 }

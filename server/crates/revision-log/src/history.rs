@@ -95,6 +95,11 @@ impl History {
         self.last
     }
 
+    /// The oldest revision whose keys can be read.
+    pub fn oldest_revision(&self) -> u64 {
+        self.compaction_revision
+    }
+
     /// The digest of the last revision; empty if compaction may have removed some of its events.
     pub fn last_digest(&self) -> &[u8] {
         &self.digest

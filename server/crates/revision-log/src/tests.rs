@@ -2,6 +2,7 @@ use crate::build::Lease;
 use crate::history::row_key;
 use crate::{Event, History, KeyValue, Revision, Segment, decode};
 use quorate_bolt::{Reader, Writer};
+use quorate_domain::backups::continuous::KeySelection;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -166,7 +167,10 @@ fn unavailable_revisions_and_unknown_storage_versions_are_refused() {
     assert_fails(build(&mut history_with_segments(), 8), "revision 8 is missing");
     let mut compacting = history_from_snapshot(7, &[("scheduledCompactRev", row_key(5, 0, false))]).unwrap();
     assert_fails(build(&mut compacting, 4), "revision 4 is compacted");
-    assert_fails(compacting.changed_keys((5, 6), 7, tempfile().unwrap(), |_| true), "revision 4 is compacted");
+    assert_fails(
+        compacting.changed_keys(KeySelection::Changed, (5, 6), 7, tempfile().unwrap(), |_| true),
+        "revision 4 is compacted",
+    );
     assert_fails(history_from_snapshot(7, &[("storageVersion", b"3.8.0".to_vec())]), "storage version 3.8.0");
 }
 
@@ -180,7 +184,8 @@ fn revision_log_and_snapshot_history_report_the_same_changes() {
         assert_eq!(prefixes, ["/a/", "/b/"]);
         assert_eq!(keys, ["/a/1", "/b/1", "/a/2"]);
 
-        let mut changed = history.changed_keys((5, 6), 9, tempfile().unwrap(), |_| true).unwrap();
+        let mut changed =
+            history.changed_keys(KeySelection::Changed, (5, 6), 9, tempfile().unwrap(), |_| true).unwrap();
         let found: Vec<(Option<i64>, i64, bool)> = changed
             .by_ref()
             .map(Result::unwrap)
@@ -199,4 +204,19 @@ fn revision_log_and_snapshot_history_report_the_same_changes() {
         replay.unwrap();
         assert_eq!(replayed, revisions(5, 7));
     }
+}
+
+#[test]
+fn deleted_key_has_its_last_value_and_an_earlier_state_has_only_its_live_keys() {
+    let missing = |selection, range| {
+        let keys = history_with_segments().changed_keys(selection, range, 7, tempfile().unwrap(), |_| true).unwrap();
+        let keys = keys.map(Result::unwrap).filter(|key| key.after.is_none());
+        let values = keys.filter_map(|key| String::from_utf8([key.key, key.before?.value].join(&b'=')).ok());
+        values.collect::<Vec<_>>()
+    };
+
+    assert_eq!(missing(KeySelection::Changed, (3, 5)), ["/a/1=v2"]);
+    assert_eq!(missing(KeySelection::LastValues, (3, 5)), ["/a/1=v4", "/a/2=v3"]);
+    assert_eq!(missing(KeySelection::Earlier, (5, 99)), ["/a/1=v4", "/a/2=v3", "/b/1=v3"]);
+    assert_eq!(missing(KeySelection::Earlier, (7, 99)), ["/b/1=v6"]);
 }

@@ -47,6 +47,8 @@ pub(super) struct ChangeList {
     /// the same revision number.
     timeline: RwSignal<Option<TimelineId>>,
     notice: RwSignal<Option<&'static str>>,
+    /// The older ranges of a selection that spans several windows.
+    earlier_ranges: RwSignal<Vec<ChangeRange>>,
     requested_range: RwSignal<Option<ChangeRange>>,
     listed_changes: RwSignal<Option<(ChangeRange, ChangeSummary)>>,
     compared_key: RwSignal<Option<(ChangeRange, Key)>>,
@@ -63,6 +65,7 @@ impl ChangeList {
             prefix: RwSignal::new(String::new()),
             timeline: RwSignal::new(None),
             notice: RwSignal::new(None),
+            earlier_ranges: RwSignal::new(Vec::new()),
             requested_range: RwSignal::new(None),
             listed_changes: RwSignal::new(None),
             compared_key: RwSignal::new(None),
@@ -82,12 +85,14 @@ impl ChangeList {
         self.timeline.set(range.timeline);
         self.submit();
         if !ranges.is_empty() {
-            self.notice.set(Some("The selection spans a gap. Only the changes after the last gap are listed."));
+            self.notice.set(Some("The selection spans a gap or a change of storage. The later changes are listed."));
         }
+        self.earlier_ranges.set(ranges);
     }
 
     fn clear(self) {
         self.notice.set(None);
+        self.earlier_ranges.set(Vec::new());
         self.requested_range.set(None);
         self.listed_changes.set(None);
         self.task.problem.set(None);
@@ -152,6 +157,12 @@ impl ChangeList {
         let button = view! { <Button label="List changes" submit=true busy=task.busy/> };
         let range_form = form(task, Callback::new(move |()| self.submit()), fields.into_any(), button.into_any());
         let notice = move || self.notice.get().map(|text| text_note(Tone::Info, text));
+        let list_earlier = Callback::new(move |()| self.select(self.earlier_ranges.get_untracked()));
+        let earlier = move || {
+            let has_earlier = !self.earlier_ranges.with(Vec::is_empty);
+            has_earlier
+                .then(|| view! { <p><Button label="List the earlier changes" on_press=list_earlier/></p> }.boxed())
+        };
         let totals_text = move || {
             self.listed_changes
                 .with(|listed_changes| listed_changes.as_ref().map(|(range, summary)| totals_text(range, summary)))
@@ -162,6 +173,7 @@ impl ChangeList {
                 <h2>"Recorded changes"</h2>
                 {range_form}
                 <div role="status">{move || notice()}<p class="change-totals">{move || totals_text()}</p></div>
+                {move || earlier()}
                 {move || results_view()}
             </section>
             {values::dialog(self.recording.cluster, self.compared_key)}
@@ -178,7 +190,7 @@ impl ChangeList {
             let on_press = Callback::new(move |()| self.builder.build_before(from, timeline.clone()));
             view! { <Button label="Before these changes" on_press=on_press/> }.into_any()
         });
-        let undo = self.undo_link(&range);
+        let undo = self.undo_links(&range, summary.deletes.0 > 0);
         let omitted = (summary.changed_keys.0 > summary.keys.len() as u64).then(|| {
             let text =
                 format!("Only the {} busiest keys are listed. Undo covers all changed keys.", summary.keys.len());
@@ -187,26 +199,34 @@ impl ChangeList {
         let prefixes = (!summary.prefixes.is_empty())
             .then(|| self.table("Changed prefixes", &PREFIX_COLUMNS, SHOW_KEYS, range.clone(), summary.prefixes));
         let keys = self.table("Changed keys", &KEY_COLUMNS, COMPARE, range, summary.keys);
-        view! { <div class="form-actions">{build_before_button}{undo}</div> {prefixes} {keys} {omitted} }.into_any()
+        view! { <div class="form-actions">{undo}{build_before_button}</div> {prefixes} {keys} {omitted} }.into_any()
     }
 
-    fn undo_link(self, range: &ChangeRange) -> Option<AnyView> {
+    fn undo_links(self, range: &ChangeRange, has_deletes: bool) -> Option<AnyView> {
         let kind = OperationKind::parse("undo_changes").filter(|kind| self.recording.can(kind.permission()))?;
-        let current = self.recording.status.get_untracked().windows.pop().map(|window| window.timeline);
+        let superseded = self.recording.status.get_untracked().superseded_timelines;
         // Undo detects later changes by revision number, and a restore can reuse those numbers for different changes.
-        if range.timeline.is_some() && range.timeline != current {
-            let reason = "Undo is unavailable, because these changes belong to an earlier timeline.";
+        if range.timeline.as_ref().is_some_and(|timeline| superseded.contains(timeline)) {
+            let reason = "Undo is unavailable, because the cluster may have been restored after these changes.";
             return Some(view! { <p class="muted actions-reason">{reason}</p> }.boxed());
         }
+
         let cluster = self.recording.cluster.get_value();
-        let params = json!({
-            "cluster": cluster,
-            "from_revision": range.from_revision,
-            "to_revision": range.to_revision,
-            "timeline": range.timeline,
-            "prefix": range.prefix.clone().unwrap_or_default(),
-        });
-        Some(link_button(ButtonVariant::Primary, kinds::review_path(&cluster, kind, &params), "Undo these changes"))
+        let link = |variant: ButtonVariant, only_deleted: bool, label: &'static str| {
+            let params = json!({
+                "cluster": cluster,
+                "from_revision": range.from_revision,
+                "to_revision": range.to_revision,
+                "timeline": range.timeline,
+                "prefix": range.prefix.clone().unwrap_or_default(),
+                "only_deleted": only_deleted,
+            });
+            link_button(variant, kinds::review_path(&cluster, kind, &params), label)
+        };
+        // A selection also has the ordinary writes of its minutes, so reverting all changes is never the primary action.
+        let deleted = has_deletes.then(|| link(ButtonVariant::Primary, true, "Restore deleted keys"));
+        let all = link(ButtonVariant::Plain, false, "Undo all changes");
+        Some(view! { {deleted} {all} }.into_any())
     }
 
     fn table(

@@ -63,6 +63,8 @@ struct SharedRecorderState {
     /// Locked for reading while files are fetched. Retention waits for these readers before it deletes files.
     files: RwLock<()>,
     history: tokio::sync::Mutex<Option<changes::CachedHistory>>,
+    /// The last snapshot whose history was too short for a request, and its oldest revision.
+    compacted_snapshot: Mutex<Option<(SnapshotId, u64)>>,
 }
 
 #[derive(Clone, Default)]
@@ -170,9 +172,7 @@ impl Backups {
             if let (Some(position), Some(synced_at)) = (&mut row.state.position, synced_at) {
                 position.at = position.at.max(synced_at);
             }
-            if old.vault != row.vault {
-                row.state.set_position(None, false);
-            }
+            row.state.storage_changed |= old.vault != row.vault;
         }
         if tx.reset_unreadable_log_segments(&row.cluster).await? {
             row.state.verification_problem.clear();
@@ -219,6 +219,9 @@ impl Backups {
             });
         let log_bytes = self.store.total_log_bytes(cluster).await?;
         let windows = self.restore_windows(cluster).await?;
+        let mut superseded_timelines: Vec<_> = windows.iter().map(|window| window.timeline.clone()).collect();
+        superseded_timelines.dedup();
+        superseded_timelines.retain(|timeline| status.state.has_ambiguous_revisions(timeline, &windows));
         Ok(ContinuousBackup {
             enabled: row.enabled,
             vault: Some(row.vault),
@@ -229,6 +232,7 @@ impl Backups {
                 .map(|at| u32::try_from(self.now().since(at) / 1000).unwrap_or(u32::MAX)),
             lag_revisions: newest.zip(position).map(|(newest, stored)| JsonU64(newest.saturating_sub(stored.revision))),
             windows,
+            superseded_timelines,
             log_bytes: JsonU64(log_bytes),
             problem: status.problem,
             maintenance_problem: status.maintenance_problem,

@@ -4,7 +4,7 @@ use crate::error::chain;
 use crate::keys::KEY_FILE_RETENTION_MILLIS;
 use crate::operations::Operations;
 use async_trait::async_trait;
-use quorate_domain::backups::continuous::{ChangeRange, RecordingObstacle};
+use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection, RecordingObstacle};
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
@@ -391,8 +391,13 @@ impl SnapshotStore for ConsoleInventory {
         Ok(read?.content)
     }
 
-    async fn changed_keys(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<KeyChanges, CallError> {
-        let changed = self.0.backups.changed_keys(cluster, range).await.map_err(|error| {
+    async fn changed_keys(
+        &self,
+        cluster: &ClusterId,
+        range: &ChangeRange,
+        selection: KeySelection,
+    ) -> Result<KeyChanges, CallError> {
+        let (changed, source) = self.0.backups.changed_keys(cluster, range, selection).await.map_err(|error| {
             let Problem { title, detail, .. } = error.into();
             format!("{title}. {detail}").trim_end().to_owned()
         })?;
@@ -408,7 +413,11 @@ impl SnapshotStore for ConsoleInventory {
                 changed_later: change.changed_later,
             })
         });
-        Ok(KeyChanges::new(keys, last_checked_revision))
+        Ok(KeyChanges::new(keys, source, last_checked_revision))
+    }
+
+    async fn earlier_backups(&self, cluster: &ClusterId, from: u64) -> Result<Vec<EarlierState>, CallError> {
+        self.0.backups.earlier_backups(cluster, from).await.map_err(CallError::console)
     }
 
     async fn recording_obstacle(&self, adopted: Option<&str>, source: Option<&Snapshot>) -> Option<RecordingObstacle> {

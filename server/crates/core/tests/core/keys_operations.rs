@@ -28,14 +28,14 @@ impl Fixture {
     }
 }
 
-async fn start(fixture: &Fixture, plan: &PlanView) -> OperationId {
+pub(crate) async fn start(fixture: &Fixture, plan: &PlanView) -> OperationId {
     match fixture.start(&Actor::cli(), plan, "").await.unwrap() {
         StartOutcome::Started { operation } => operation,
         other => panic!("the operation did not start: {other:?}"),
     }
 }
 
-async fn wait_until_inactive(fixture: &Fixture, id: &OperationId) -> OperationDetail {
+pub(crate) async fn wait_until_inactive(fixture: &Fixture, id: &OperationId) -> OperationDetail {
     let permit = fixture.global_permit::<act::ViewOperations>().await;
     let detail = until_some(SETTLE_TIMEOUT, "the operation is inactive", async || {
         let detail = fixture.console.operations.operation(&permit, id).await.unwrap();
@@ -44,7 +44,7 @@ async fn wait_until_inactive(fixture: &Fixture, id: &OperationId) -> OperationDe
     detail.await
 }
 
-async fn run_to_completion(fixture: &Fixture, plan: &PlanView) -> OperationDetail {
+pub(crate) async fn run_to_completion(fixture: &Fixture, plan: &PlanView) -> OperationDetail {
     assert!(plan.can_start(), "{:?}", plan.checks);
     let detail = wait_until_inactive(fixture, &start(fixture, plan).await).await;
     assert_eq!(detail.summary.state, OperationState::Done, "{}", detail.summary.reason);

@@ -6,13 +6,14 @@ mod large_revisions;
 mod leases;
 mod limits;
 mod timelines;
+mod undo_sources;
 mod verification;
 
 use crate::support::snapshots::{IDENTITY, files, local_vault, truncate};
 use crate::support::{DAY, Fixture, HOUR, MINUTE, assert_field_error};
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::continuous::{
-    ChangeRange, ContinuousBackup, ContinuousBackupSettings, PointInTimeRequest,
+    ChangeRange, ContinuousBackup, ContinuousBackupSettings, KeySelection, PointInTimeRequest,
 };
 use quorate_domain::backups::snapshots::{Encryption, NewVault, Snapshot, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
@@ -99,7 +100,7 @@ impl Fixture {
         until(SETTLE_TIMEOUT, "the revision is recorded", async || {
             // Listing changes makes the recorder flush. The requested range does not exist, so no backup file is read.
             let range = change_range(u64::MAX, u64::MAX);
-            assert!(self.console.backups.changed_keys(&self.id, &range).await.is_err());
+            assert!(self.console.backups.changed_keys(&self.id, &range, KeySelection::Changed).await.is_err());
             self.pitr_windows().await.last().is_some_and(|(_, to)| *to >= revision)
         })
         .await;
@@ -179,7 +180,7 @@ async fn accidental_change_is_found_and_the_state_before_it_is_restored() {
     let summary = backups.change_summary(&fixture.permit().await, &change_range(3, 5)).await.unwrap();
     assert_eq!(summary.prefixes.iter().map(|count| count.key.to_string()).collect::<Vec<_>>(), ["/app/", "/other/"]);
     let accident = change_range(5, 5);
-    let changed = backups.changed_keys(&fixture.id, &accident).await.unwrap();
+    let (changed, _) = backups.changed_keys(&fixture.id, &accident, KeySelection::Changed).await.unwrap();
     assert_eq!(changed.map(|key| key.unwrap().changed_later).collect::<Vec<_>>(), [true, false]);
     let (keys, key) = (&fixture.console.keys, Key::raw("/app/a"));
     let change = keys.recorded_change(&fixture.permit().await, &accident, &key, false).await.unwrap();
@@ -208,7 +209,8 @@ async fn soak_earlier_revision_is_rebuilt_from_a_snapshot_without_continuous_bac
     fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &wanted).await;
     fixture.wait_for_content_verification(&fixture.pitr_build(3).await.unwrap().id).await;
     assert!(fixture.pitr_build(2).await.unwrap_err().title.contains("revision 2 is compacted"));
-    let mut changed = fixture.console.backups.changed_keys(&fixture.id, &change_range(4, 4)).await.unwrap();
+    let (mut changed, _) =
+        fixture.console.backups.changed_keys(&fixture.id, &change_range(4, 4), KeySelection::Changed).await.unwrap();
     assert_eq!(changed.next().unwrap().unwrap().before.unwrap().value, b"2");
     fixture.console.stop().await;
 }

@@ -4,12 +4,14 @@
 mod catalog;
 mod defaults;
 mod state;
+mod undo;
 
 pub use catalog::{
     BaseSnapshot, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_index_for_revision, windows,
 };
 pub use defaults::{DEFAULT_MAX_LOG_MIB, RecordingObstacle, is_continuous_backup_wanted, log_size_limit};
 pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
+pub use undo::{EarlierState, KeySelection, earlier_backups};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};
 use crate::json_u64::JsonU64;
@@ -62,6 +64,9 @@ pub struct ContinuousBackup {
     pub lag_revisions: Option<JsonU64>,
     /// The restorable ranges, oldest first. The time between two windows is a gap.
     pub windows: Vec<RestoreWindow>,
+    /// The timelines whose revision numbers the cluster may have reused, as after a restore.
+    #[serde(default)]
+    pub superseded_timelines: Vec<TimelineId>,
     /// The size of the log in bytes, without base snapshots.
     pub log_bytes: JsonU64,
     /// Why recording is interrupted; otherwise empty.

@@ -132,13 +132,14 @@ pub struct UndoChangesParams {
     /// Also revert keys that had a lease before or after the range. A key whose earlier lease has expired is skipped.
     #[serde(default)]
     pub include_leased: bool,
-    /// Only recreate the deleted keys, and keep all other changes of the range.
+    /// Only recreate the deleted keys, and keep all other changes of the range. If no backup has the range, the keys
+    /// come from etcd's history, or else from the last backup before the range.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_deleted: bool,
     /// The timeline; null for the newest timeline that contains the range.
     #[serde(default)]
     pub timeline: Option<TimelineId>,
-    /// Use only the history inside this snapshot of the cluster.
+    /// Use only this snapshot of the cluster: its history or, with `only_deleted`, its keys if it precedes the range.
     #[serde(default)]
     pub snapshot: Option<SnapshotId>,
 }

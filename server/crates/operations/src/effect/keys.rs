@@ -3,7 +3,7 @@
 //! They name ranges, revisions and files, but never contain values. Every call is idempotent, so an interrupted call
 //! can be repeated.
 
-use quorate_domain::backups::continuous::ChangeRange;
+use quorate_domain::backups::continuous::{ChangeRange, EarlierState};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportMode, Key};
 use quorate_domain::{KeyFileId, OperationId};
@@ -96,6 +96,9 @@ pub enum KeysCall {
         include_leased: bool,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         only_deleted: bool,
+        /// The source of the deleted keys, if no backup has the range.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        earlier: Option<EarlierState>,
     },
     /// Returns the keys of `SaveChanges` to their earlier state, unless they have changed since.
     Revert,
@@ -141,7 +144,18 @@ impl KeysCall {
             Self::Delete { prefix } => {
                 format!("del {}, except keys that changed after they were saved", describe_prefix(prefix))
             }
-            Self::SaveChanges { range, include_leased, only_deleted } => format!(
+            Self::SaveChanges { range, include_leased, earlier: Some(earlier), .. } => format!(
+                "get {} from before revision {} from {}, and save the missing keys to an encrypted file on the console{}",
+                describe_prefix(&range.prefix.clone().unwrap_or_default()),
+                range.from_revision,
+                match earlier {
+                    EarlierState::Cluster => "etcd's history".to_owned(),
+                    EarlierState::Log(timeline) => format!("the continuous backup (timeline {timeline})"),
+                    EarlierState::Snapshot(id) => format!("snapshot {id}"),
+                },
+                if *include_leased { "" } else { "; skip leased keys" },
+            ),
+            Self::SaveChanges { range, include_leased, only_deleted, earlier: None } => format!(
                 "get {} before and after their changes in revisions {} to {}, and save them to encrypted files on the \
                  console; skip keys that changed later{}{}",
                 describe_prefix(&range.prefix.clone().unwrap_or_default()),

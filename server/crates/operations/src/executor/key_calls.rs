@@ -60,8 +60,8 @@ impl StepExecutor {
             }
             KeysCall::UndoPut { file } => run.undo_put(file).await,
             KeysCall::Delete { .. } => run.delete().await,
-            KeysCall::SaveChanges { range, include_leased, only_deleted } => {
-                run.save_changes(range, *include_leased, *only_deleted).await
+            KeysCall::SaveChanges { range, include_leased, only_deleted, earlier } => {
+                run.save_changes(range, *include_leased, *only_deleted, earlier.as_ref()).await
             }
             KeysCall::Revert => run.revert().await,
             KeysCall::UndoRevert => run.undo_revert().await,

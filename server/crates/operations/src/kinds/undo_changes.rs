@@ -1,4 +1,5 @@
-//! Reverts the changes of a range of revisions in the live cluster. Keys that changed later are skipped.
+//! Reverts the changes of a range of revisions in the live cluster. Keys that changed later are skipped. Deleted keys
+//! can also come from an earlier state, if no backup has the range.
 
 use crate::bulk::{self, MAX_SAMPLE_KEYS, MAX_SCAN_TIME, PROBE_TIMEOUT, REQUEST_TIMEOUT};
 use crate::context::Planner;
@@ -6,13 +7,14 @@ use crate::effect::{ClusterTarget, KeysCall};
 use crate::error::{CallError, PlanError};
 use crate::membership::load_record;
 use crate::plan::{Plan, Warning};
+use quorate_domain::backups::continuous::EarlierState;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_PREFIX, Key, UndoChangesParams};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_keys::bulk::read_existing;
 use quorate_keys::files::KeyRecord;
-use quorate_keys::revert::RevertAction;
+use quorate_keys::revert::{KeyChanges, RevertAction};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -26,6 +28,9 @@ struct UndoPreview {
     keys: u64,
     /// The number of keys compared with the cluster before the scan reached its time limit.
     scanned: u64,
+    source: String,
+    /// The state that has the deleted keys, and why no backup supplied the range.
+    earlier: Option<(EarlierState, String)>,
     last_checked_revision: u64,
     /// For each action, the total number of keys and a list of the first few keys.
     actions: BTreeMap<RevertAction, (u64, Vec<Key>)>,
@@ -60,6 +65,31 @@ impl UndoPreview {
         }
         checks
     }
+
+    fn describe_source(&self, plan: &mut Plan) {
+        let revision = self.last_checked_revision;
+        plan.notes.push(format!("Source: {}.", self.source));
+        match &self.earlier {
+            None => plan.notes.push(format!(
+                "Keys that changed later are skipped. The recorded history ends at revision {revision}; a key that was \
+                 created and deleted again after that revision counts as unchanged."
+            )),
+            Some((EarlierState::Cluster, _)) => plan.notes.push(
+                "Existing keys are not changed. A key that the range wrote before it deleted it gets its value from \
+                 before the range."
+                    .into(),
+            ),
+            Some((_, reason)) => {
+                plan.notes.push("Existing keys are not changed.".into());
+                let message = format!(
+                    "The keys return as they were at revision {revision}, without their later changes. Keys that were \
+                     deleted on purpose after that revision also return"
+                );
+                let advice = format!("Check the keys to recreate. The deletion cannot be read from a backup: {reason}");
+                plan.checks.push(Check::new("source", "", Verdict::Warn, message, advice));
+            }
+        }
+    }
 }
 
 pub(super) async fn plan(planner: &Planner, params: UndoChangesParams) -> Result<Plan, PlanError> {
@@ -71,6 +101,41 @@ pub(super) async fn plan(planner: &Planner, params: UndoChangesParams) -> Result
     build_plan(&record, &params, preview)
 }
 
+/// Reads the keys from the most exact source that has them. Also returns [`UndoPreview::earlier`].
+async fn find_keys(
+    planner: &Planner,
+    record: &ClusterRecord,
+    params: &UndoChangesParams,
+) -> Result<(KeyChanges, Option<(EarlierState, String)>), CallError> {
+    let (id, target, range) = (&record.id, ClusterTarget::from(record), params.range());
+    let reason = match planner.keys_to_undo(id, &target, &range, params.only_deleted, None).await {
+        Ok(changes) => return Ok((changes, None)),
+        Err(error) if !params.only_deleted || params.timeline.is_some() => return Err(error),
+        Err(error) => error.to_string(),
+    };
+
+    let states = match &params.snapshot {
+        Some(snapshot) => vec![EarlierState::Snapshot(snapshot.clone())],
+        // A mistyped range must not select a snapshot.
+        None if planner.revision(&target).await? < params.to_revision.0 => {
+            return Err(format!("{} has not reached revision {}", record.name, params.to_revision).into());
+        }
+        None => {
+            let backups = planner.snapshots.earlier_backups(id, params.from_revision.0).await?;
+            [vec![EarlierState::Cluster], backups].concat()
+        }
+    };
+
+    let mut problems = vec![reason];
+    for state in states {
+        match planner.keys_to_undo(id, &target, &range, true, Some(&state)).await {
+            Ok(changes) => return Ok((changes, Some((state, problems.swap_remove(0))))),
+            Err(error) => problems.push(error.to_string()),
+        }
+    }
+    Err(format!("no source has the deleted keys:\n{}", problems.join("\n")).into())
+}
+
 async fn preview(
     planner: &Planner,
     record: &ClusterRecord,
@@ -78,13 +143,15 @@ async fn preview(
 ) -> Result<UndoPreview, CallError> {
     let deadline = Instant::now() + MAX_PREVIEW_TIME;
     let client = planner.any_voter_client(&ClusterTarget::from(record), PROBE_TIMEOUT).await?;
-    let Ok(changes) = timeout_at(deadline, planner.snapshots.changed_keys(&record.id, &params.range())).await else {
+    let Ok(found) = timeout_at(deadline, find_keys(planner, record, params)).await else {
         return Err("the console is still fetching the history from backup storage; review the plan again".into());
     };
-    let mut changes = changes?;
+    let (mut changes, earlier) = found?;
 
     let mut preview = UndoPreview {
         keys: changes.count,
+        source: changes.source.clone(),
+        earlier,
         last_checked_revision: changes.last_checked_revision,
         ..UndoPreview::default()
     };
@@ -93,8 +160,8 @@ async fn preview(
         let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
         let existing = read_existing(&client, &keys, REQUEST_TIMEOUT).await?;
         for change in batch {
-            let action = change.decide(existing.get(change.key.as_bytes()), params.include_leased);
-            preview.add(&change.key, action.limited(params.only_deleted));
+            let current = existing.get(change.key.as_bytes());
+            preview.add(&change.key, change.decide(current, params.include_leased, params.only_deleted));
         }
         if Instant::now() >= deadline {
             break;
@@ -116,6 +183,7 @@ fn build_plan(
         range: params.range(),
         include_leased: params.include_leased,
         only_deleted: params.only_deleted,
+        earlier: preview.as_ref().ok().and_then(|preview| Some(preview.earlier.as_ref()?.0.clone())),
     };
     plan.steps = vec![
         bulk::step("keep", "Save the earlier and the current values to encrypted files", &target, save, None),
@@ -145,11 +213,7 @@ fn build_plan(
             }
             plan.warnings.extend(preview.has_kubernetes_keys.then(bulk::kubernetes_warning));
             plan.expected_seconds = bulk::estimated_seconds(preview.keys * 3);
-            plan.notes.push(format!(
-                "Keys that changed later are skipped. The recorded history ends at revision {}; a key that was created \
-                 and deleted again after that revision counts as unchanged.",
-                preview.last_checked_revision
-            ));
+            preview.describe_source(&mut plan);
         }
         Err(reason) => {
             let advice = "Check that the cluster is reachable, and that its continuous backup or a snapshot has these \

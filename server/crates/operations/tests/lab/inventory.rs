@@ -1,7 +1,7 @@
 //! An in-memory inventory for the lab tests and the engine suite.
 
 use async_trait::async_trait;
-use quorate_domain::backups::continuous::ChangeRange;
+use quorate_domain::backups::continuous::{ChangeRange, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::hosts::HostSummary;
@@ -142,7 +142,12 @@ impl SnapshotStore for FakeInventory {
     async fn usable_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).into_iter().collect())
     }
-    async fn changed_keys(&self, _cluster: &ClusterId, _range: &ChangeRange) -> Result<KeyChanges, CallError> {
+    async fn changed_keys(
+        &self,
+        _cluster: &ClusterId,
+        _range: &ChangeRange,
+        _selection: KeySelection,
+    ) -> Result<KeyChanges, CallError> {
         Err("this inventory records no history".into())
     }
     async fn fetch_snapshot(&self, _id: &SnapshotId, to: &Path) -> Result<(), CallError> {

@@ -1,16 +1,20 @@
 //! Lists the changes of a range of revisions. Reviewing and undoing an accident takes many requests for one history, so
 //! each cluster keeps its last history in scratch files for a while. Builds and verification always read backup storage.
 
-use super::source::{HistorySource, history_error};
+use super::source::{HistorySource, MAX_SNAPSHOTS_SEARCHED, history_error};
 use super::{SharedRecorderState, run_blocking};
 use crate::backups::Backups;
+use crate::backups::snapshots::locked;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
-use quorate_domain::backups::continuous::{ChangeRange, ChangeSummary};
+use quorate_domain::backups::continuous::{ChangeRange, ChangeSummary, EarlierState, KeySelection, earlier_backups};
+use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::keys::Key;
+use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, Problem, SnapshotId};
 use quorate_revision_log::{ChangedKey, ChangedKeys, History};
+use quorate_store::SnapshotFilter;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +31,8 @@ enum Extent {
     FromBase,
     /// Also the changes after the range.
     All,
+    /// Only the last keys before the range.
+    Earlier,
 }
 
 pub(super) struct CachedHistory {
@@ -66,19 +72,56 @@ impl Backups {
         let from = range.from_revision.0.max(2);
         let prefix = range.prefix.clone().unwrap_or_default();
         let read = move |history: &mut History, to| history.summary(from, to, &prefix.0);
-        self.read_history(permit.cluster()?, range, Extent::Range, read).await
+        Ok(self.read_history(permit.cluster()?, range, Extent::Range, read).await?.0)
     }
 
-    /// Returns each key that the range changed, with its rows before and after, and whether it changed later. The
+    /// Returns the selected keys with their rows before and after the range, and a description of their source. The
     /// result has unmasked values, so the caller must check that the user may read snapshots.
-    pub async fn changed_keys(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<ChangedKeys, CoreError> {
-        let revisions = (range.from_revision.0, range.to_revision.0);
+    pub async fn changed_keys(
+        &self,
+        cluster: &ClusterId,
+        range: &ChangeRange,
+        selection: KeySelection,
+    ) -> Result<(ChangedKeys, String), CoreError> {
+        let (from, to) = (range.from_revision.0, range.to_revision.0);
         let prefix = range.prefix.clone().unwrap_or_default();
         let rows = self.scratch_file()?;
-        let read = move |history: &mut History, last| {
-            history.changed_keys(revisions, last, rows, |key| prefix.is_prefix_of(key))
+        let is_earlier = selection == KeySelection::Earlier;
+        let read = move |history: &mut History, last: u64| {
+            let from = if is_earlier { last.max(history.oldest_revision()) + 1 } else { from };
+            history.changed_keys(selection, (from, to), last, rows, |key| prefix.is_prefix_of(key))
         };
-        self.read_history(cluster, range, Extent::All, read).await
+
+        let extent = if is_earlier { Extent::Earlier } else { Extent::All };
+        let (keys, source) = self.read_history(cluster, range, extent, read).await?;
+        Ok((keys, self.describe_source(cluster, &source).await?))
+    }
+
+    /// Returns the backups from before revision `from`, the most recent state first.
+    pub(crate) async fn earlier_backups(&self, cluster: &ClusterId, from: u64) -> Result<Vec<EarlierState>, CoreError> {
+        let state = Some(SnapshotState::Good);
+        let filter = SnapshotFilter { cluster: Some(cluster.clone()), state, ..SnapshotFilter::default() };
+        let snapshots = self.store.snapshots(&filter, MAX_SNAPSHOTS_SEARCHED).await?;
+        Ok(earlier_backups(from, &snapshots, &self.restore_windows(cluster).await?))
+    }
+
+    async fn describe_source(&self, cluster: &ClusterId, source: &HistorySource) -> Result<String, CoreError> {
+        let windows = self.restore_windows(cluster).await?;
+        let window = windows.iter().rfind(|window| {
+            Some(&window.timeline) == source.timeline.as_ref() && window.from_revision.0 <= source.last
+        });
+        let (name, at) = match window {
+            Some(window) => ("the continuous backup, recorded until".to_owned(), window.to_time),
+            None => (format!("the snapshot {}, taken at", source.base.name), source.base.at),
+        };
+
+        let age = match self.now().since(at) / 60_000 {
+            0 => "less than a minute".to_owned(),
+            minutes @ 1..120 => pluralize(minutes, "minute"),
+            minutes @ 120..2880 => pluralize(minutes / 60, "hour"),
+            minutes => pluralize(minutes / 1440, "day"),
+        };
+        Ok(format!("{name} {} ({age} ago)", at.to_utc_text()))
     }
 
     /// Returns one key before and after the range, or `None` if the range did not change it.
@@ -91,9 +134,10 @@ impl Backups {
         let revisions = (range.from_revision.0, range.to_revision.0);
         let rows = self.scratch_file()?;
         let read = move |history: &mut History, last| {
-            history.changed_keys(revisions, last, rows, |other| other == key.as_bytes())?.next().transpose()
+            let is_key = |other: &[u8]| other == key.as_bytes();
+            history.changed_keys(KeySelection::Changed, revisions, last, rows, is_key)?.next().transpose()
         };
-        self.read_history(cluster, range, Extent::FromBase, read).await
+        Ok(self.read_history(cluster, range, Extent::FromBase, read).await?.0)
     }
 
     /// Calls `read` with the history of `range` and the last revision of `extent`. The work outlasts the request, so
@@ -104,15 +148,24 @@ impl Backups {
         range: &ChangeRange,
         extent: Extent,
         read: impl FnOnce(&mut History, u64) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, CoreError> {
+    ) -> Result<(T, HistorySource), CoreError> {
         let (service, cluster, range) = (self.clone(), cluster.clone(), range.clone());
         let task = tokio::spawn(async move {
-            let source = Box::pin(service.find_range_source(&cluster, &range)).await?;
-            let last = if extent == Extent::All { source.last } else { range.to_revision.0 };
-            let log_after =
-                (extent == Extent::Range && source.timeline.is_some()).then(|| range.from_revision.0.max(2) - 1);
+            let source = Box::pin(service.find_range_source(&cluster, &range, extent)).await?;
+            let last = if matches!(extent, Extent::All | Extent::Earlier) { source.last } else { range.to_revision.0 };
+            let before = range.from_revision.0.max(2) - 1;
+            let is_in_log = source.timeline.is_some() && source.base.revision.is_none_or(|base| base.0 <= before);
+            let log_after = (extent == Extent::Range && is_in_log).then_some(before);
 
+            // Fetching this snapshot again would evict the history that the caller uses instead.
             let shared = service.shared(&cluster);
+            let compacted = locked(&shared.compacted_snapshot).clone();
+            if let Some((_, oldest)) = compacted.filter(|(id, oldest)| *id == source.base.id && before < *oldest) {
+                let error =
+                    io::Error::other(format!("revision {before} is compacted; the oldest revision is {oldest}"));
+                return Err(history_error(&source.base, &error));
+            }
+
             let mut cache = shared.history.lock().await;
             let (start, log_after) =
                 match (cache.take().filter(|cached| cached.has_start_of(&source, log_after)), log_after) {
@@ -122,20 +175,29 @@ impl Backups {
                 };
             let mut history = Box::pin(service.open_history(&cluster, &source, start, last)).await?;
 
-            let HistorySource { base, timeline, .. } = source;
-            let to_error = |error| history_error(&base, &error);
+            if before < history.oldest_revision() && log_after.is_none() {
+                *locked(&shared.compacted_snapshot) = Some((source.base.id.clone(), history.oldest_revision()));
+            }
+
+            let to_error = |error| history_error(&source.base, &error);
             let (result, history) =
                 run_blocking(move || Ok((read(&mut history, last), history))).await.map_err(to_error)?;
 
-            *cache =
-                Some(CachedHistory { history, base: base.id.clone(), timeline, log_after, used_at: Instant::now() });
+            let (base, timeline) = (source.base.id.clone(), source.timeline.clone());
+            *cache = Some(CachedHistory { history, base, timeline, log_after, used_at: Instant::now() });
             tokio::spawn(drop_history_when_idle(shared.clone()));
-            result.map_err(to_error)
+            let result = result.map_err(to_error)?;
+            Ok((result, source))
         });
         task.await.map_err(|error| CoreError::internal_with_source("the task that reads the history failed", error))?
     }
 
-    async fn find_range_source(&self, cluster: &ClusterId, range: &ChangeRange) -> Result<HistorySource, CoreError> {
+    async fn find_range_source(
+        &self,
+        cluster: &ClusterId,
+        range: &ChangeRange,
+        extent: Extent,
+    ) -> Result<HistorySource, CoreError> {
         self.clusters.load_cluster_record(cluster).await?;
         let (from, to) = (range.from_revision.0, range.to_revision.0);
         if !(1..=to).contains(&from) {
@@ -143,6 +205,31 @@ impl Backups {
         }
         self.wait_for_recorder_flush(cluster).await;
         // Revision 1 is the empty database.
-        self.find_source(cluster, ((from - 1).max(1), to), range.timeline.as_ref(), range.snapshot.as_ref()).await
+        let before = (from - 1).max(1);
+        let (timeline, snapshot) = (range.timeline.as_ref(), range.snapshot.as_ref());
+        let mut windows = self.restore_windows(cluster).await?;
+
+        if extent == Extent::Earlier {
+            windows.retain(|window| Some(&window.timeline) == timeline && window.from_revision.0 <= before);
+            let last = windows.last().map_or(before, |window| window.to_revision.0.min(before));
+            let source = self.find_source(cluster, (last, last), timeline, snapshot).await?;
+            return match &source.timeline {
+                Some(_) => Ok(HistorySource { last, ..source }),
+                None if source.last <= before => Ok(source),
+                None => Err(CoreError::conflict(format!("{} is not older than revision {from}", source.base.name))),
+            };
+        }
+
+        let found = self.find_source(cluster, (before, to), timeline, snapshot).await;
+        // The range can start in the history of a window's first base snapshot, as after a change of backup storage.
+        let newest = windows.pop().filter(|window| {
+            (before + 1..=to).contains(&window.from_revision.0)
+                && to <= window.to_revision.0
+                && timeline.is_none_or(|timeline| *timeline == window.timeline)
+        });
+        match newest.filter(|_| found.is_err() && snapshot.is_none()) {
+            Some(window) => self.find_source(cluster, (window.from_revision.0, to), Some(&window.timeline), None).await,
+            None => found,
+        }
     }
 }

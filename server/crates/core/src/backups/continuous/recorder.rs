@@ -23,7 +23,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,6 +79,24 @@ pub(super) async fn current_revision(client: &MemberClient) -> Result<(u64, Stri
     let range = Range { count_only: true, ..Range::single("health") };
     let reply = client.range(&range, CALL_TIMEOUT).await.map_err(recording_error)?;
     Ok((reply.revision.unsigned_abs(), format!("{:x}", reply.cluster_id)))
+}
+
+/// Whether the cluster's history has the revision at `position`, with the same changes.
+async fn has_revision(client: &MemberClient, position: &RecorderPosition) -> Result<bool, CoreError> {
+    // Revision 1 is the empty database in every history.
+    if position.revision == 1 || current_revision(client).await?.0 < position.revision {
+        return Ok(position.revision == 1);
+    }
+
+    let watch = client.watch_revisions(position.revision, MAX_WATCH_RESPONSE_BYTES, CALL_TIMEOUT).await;
+    let mut watch = watch.map_err(recording_error)?;
+    let deadline = Instant::now() + CALL_TIMEOUT;
+    while let Ok(Ok(revisions)) = timeout_at(deadline, watch.next()).await {
+        if let Some(first) = revisions.into_iter().next() {
+            return Ok(first.number == position.revision && to_revision(first).digest() == position.digest);
+        }
+    }
+    Ok(false)
 }
 
 #[quorate_macros::boxed_futures]
@@ -202,6 +220,10 @@ impl Recorder {
         self.log.position.as_ref().map_or(0, |position| position.revision)
     }
 
+    fn storage_changed(&self) -> bool {
+        locked(&self.shared.status).state.storage_changed
+    }
+
     /// Whether the connection must still deliver the last recorded revision.
     fn awaits_last_recorded_revision(&self) -> bool {
         !self.history_confirmed && self.log.position.as_ref().is_some_and(|position| !position.digest.is_empty())
@@ -272,7 +294,7 @@ impl Recorder {
         let (current, etcd_cluster) = current_revision(client).await?;
         let Some(position) = self.log.position.clone() else { return Ok(false) };
         let Some(backlog) = current.checked_sub(position.revision) else { return Ok(false) };
-        if self.history_diverged || position.etcd_cluster != etcd_cluster {
+        if self.history_diverged || self.storage_changed() || position.etcd_cluster != etcd_cluster {
             return Ok(false);
         }
         // Receipt times never decrease on a timeline, so a time in the future would be given to all later revisions.
@@ -340,16 +362,22 @@ impl Recorder {
             Some(last) => client.is_compacted_to(JsonU64(last + 1), CALL_TIMEOUT).await.map_err(recording_error)?,
             None => false,
         };
+        let storage_changed = self.storage_changed();
+        let keeps_numbers = match &self.log.position {
+            Some(end) if storage_changed && !compacted => has_revision(client, end).await?,
+            _ => compacted,
+        };
         let timeline = TimelineId::from_random(self.service.random());
         let snapshot = self.take_base(&timeline, client).await?;
         let (revision, at) = (BaseSnapshot::of(&snapshot).map_or(1, |base| base.revision), snapshot.at);
         let position =
             RecorderPosition { timeline, etcd_cluster: snapshot.etcd_cluster, revision, digest: Vec::new(), at };
         let restores = self.service.store.restore_history(&self.cluster).await?;
-        let gap = self.log.position.as_ref().and_then(|end| restores.log_gap(end, revision, at));
+        let end = self.log.position.as_ref().filter(|_| !storage_changed);
+        let gap = end.and_then(|end| restores.log_gap(end, revision, at));
         let (tx, stored) = (self.service.store.begin().await?, position.clone());
         let commit = self.service.commit_recorder_state(tx, &self.cluster, move |state| {
-            state.set_position(Some(stored), compacted);
+            state.set_position(Some(stored), keeps_numbers);
             state.gap = gap.or(state.gap.take());
         });
         commit.await?;

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 
 /// Limits the memory of the segments that are fetched at once.
 const READ_AHEAD_BYTES: u64 = 32 << 20;
-const MAX_SNAPSHOTS_SEARCHED: u32 = 1000;
+pub(super) const MAX_SNAPSHOTS_SEARCHED: u32 = 1000;
 const MAX_LISTED_WINDOWS: usize = 5;
 
 pub(super) struct HistorySource {

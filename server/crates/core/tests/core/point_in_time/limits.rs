@@ -13,7 +13,8 @@ impl Fixture {
 
         let revision = self.revision().await;
         until(SETTLE_TIMEOUT, "the segment is stored", async || {
-            assert!(self.console.backups.changed_keys(&self.id, &change_range(u64::MAX, u64::MAX)).await.is_err());
+            let range = change_range(u64::MAX, u64::MAX);
+            assert!(self.console.backups.changed_keys(&self.id, &range, KeySelection::Changed).await.is_err());
             let row = self.store.continuous_backup(&self.id).await.unwrap().unwrap();
             row.state.position.is_some_and(|position| position.revision == revision)
         })

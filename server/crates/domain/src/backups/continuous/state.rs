@@ -31,8 +31,8 @@ pub struct TimelineEnd {
     pub timeline: TimelineId,
     pub revision: u64,
     pub at: Timestamp,
-    /// Whether etcd had compacted the revision, as after a gap or a revision bump. Otherwise, the next timeline may use
-    /// the same revision numbers.
+    /// Whether the next timeline cannot use the same revision numbers: etcd had compacted the revision, as after a gap
+    /// or a revision bump, or only the backup storage changed.
     pub compacted: bool,
 }
 
@@ -48,6 +48,8 @@ pub struct LogGap {
 #[serde(default)]
 pub struct RecorderState {
     pub position: Option<RecorderPosition>,
+    /// Whether `position` is in a previous backup storage. A timeline stays in one storage, so it cannot continue.
+    pub storage_changed: bool,
     /// The latest timelines that have ended, oldest first.
     pub ended: Vec<TimelineEnd>,
     /// The latest gap.
@@ -72,7 +74,7 @@ impl RecorderState {
         if self.ended.len() > MAX_ENDED_TIMELINES {
             self.ended.remove(0);
         }
-        self.position = next;
+        (self.position, self.storage_changed) = (next, false);
     }
 
     /// Extends each window to the last time at which its last revision was current. An idle cluster writes no segments

@@ -5,7 +5,7 @@ use super::BulkRun;
 use super::batch::{BatchAction, Transition};
 use crate::effect::KeyFileRef;
 use crate::error::{CallError, OperationError};
-use quorate_domain::backups::continuous::ChangeRange;
+use quorate_domain::backups::continuous::{ChangeRange, EarlierState};
 use quorate_domain::operations::format_thousands;
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::RevertAction;
@@ -17,6 +17,7 @@ impl BulkRun<'_> {
         range: &ChangeRange,
         include_leased: bool,
         only_deleted: bool,
+        earlier: Option<&EarlierState>,
     ) -> Result<(), OperationError> {
         // Both files must come from the same selection. The backup is finished last, so both are written again if it is
         // incomplete.
@@ -27,7 +28,8 @@ impl BulkRun<'_> {
         let executor = self.executor;
         let cluster =
             executor.task.cluster.as_ref().ok_or_else(|| CallError::from("the operation has no cluster ID"))?;
-        let mut changes = executor.planner.snapshots.changed_keys(cluster, range).await?;
+        let mut changes = executor.planner.keys_to_undo(cluster, self.cluster, range, only_deleted, earlier).await?;
+        executor.print(self.location, format!("source: {}", changes.source));
         self.tally.total = changes.count;
         let mut counts = BTreeMap::<RevertAction, u64>::new();
         while let Some(batch) = changes.next_batch().await.map_err(CallError::from)? {
@@ -35,7 +37,7 @@ impl BulkRun<'_> {
             let keys: Vec<KeyRecord> = batch.iter().map(|change| change.key_record()).collect();
             let existing = self.read_existing(&keys).await?;
             for change in &batch {
-                let action = change.decide(existing.get(change.key.as_bytes()), include_leased).limited(only_deleted);
+                let action = change.decide(existing.get(change.key.as_bytes()), include_leased, only_deleted);
                 *counts.entry(action).or_default() += 1;
                 if !action.is_write() {
                     continue;

@@ -1,0 +1,112 @@
+//! Selects the keys of an undo, and the source of deleted keys if no backup has their deletion.
+
+use super::RestoreWindow;
+use crate::backups::snapshots::Snapshot;
+use crate::ids::{SnapshotId, TimelineId};
+use serde::{Deserialize, Serialize};
+
+/// Each unreadable snapshot can cost a download.
+const MAX_SNAPSHOTS_TRIED: usize = 2;
+
+/// The keys that an undo reads for a range of revisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeySelection {
+    /// The changed keys, with their values from before the range.
+    Changed,
+    /// The changed keys, with their last values in the range or before it. An undo of deletions thus keeps the writes
+    /// that preceded them.
+    LastValues,
+    /// All keys of the last state before the range, as if the range had deleted them.
+    Earlier,
+}
+
+/// A source of the keys from before a range of revisions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EarlierState {
+    /// etcd's own history.
+    Cluster,
+    Log(TimelineId),
+    Snapshot(SnapshotId),
+}
+
+/// Returns the backups from before revision `from`, the most recent state first. `snapshots` are sorted newest first,
+/// and `windows` oldest first.
+pub fn earlier_backups(from: u64, snapshots: &[Snapshot], windows: &[RestoreWindow]) -> Vec<EarlierState> {
+    let revision_of = |snapshot: &Snapshot| snapshot.revision.map_or(1, |revision| revision.0);
+    // The console reads the keys itself, so the snapshot's etcd version does not matter.
+    let is_usable = |row: &Snapshot| row.origin.is_from_member() && !row.discarded && row.unusable_reason().is_none();
+    let earlier: Vec<&Snapshot> =
+        snapshots.iter().filter(|row| is_usable(row) && revision_of(row) < from).take(MAX_SNAPSHOTS_TRIED).collect();
+    let Some(last) = earlier.first() else { return Vec::new() };
+
+    // A restore that discarded a later snapshot also discarded the end of the log.
+    let was_restored = snapshots.iter().any(|row| row.discarded && row.at > last.at);
+    let log = windows.iter().rfind(|window| window.from_revision.0 < from).filter(|window| {
+        !was_restored && window.to_time >= last.at && window.to_revision.0.min(from - 1) > revision_of(last)
+    });
+
+    let log = log.map(|window| EarlierState::Log(window.timeline.clone()));
+    log.into_iter().chain(earlier.iter().map(|row| EarlierState::Snapshot(row.id.clone()))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Timestamp;
+    use crate::backups::snapshots::SnapshotOrigin;
+    use crate::json_u64::JsonU64;
+
+    /// A snapshot whose time and revision are both `n`.
+    fn taken(n: u8) -> Snapshot {
+        Snapshot {
+            id: SnapshotId::from_random([n; 10]),
+            at: Timestamp(n.into()),
+            revision: Some(JsonU64(n.into())),
+            origin: SnapshotOrigin::Manual,
+            ..crate::fixtures::snapshot()
+        }
+    }
+
+    fn snapshot(n: u8) -> EarlierState {
+        EarlierState::Snapshot(taken(n).id)
+    }
+
+    #[test]
+    fn deleted_keys_come_from_the_last_restorable_snapshots_before_the_range() {
+        let snapshots = [
+            taken(50),
+            Snapshot { rejected_by_etcd: true, ..taken(45) },
+            Snapshot { discarded: true, ..taken(44) },
+            Snapshot { locked: true, ..taken(43) },
+            Snapshot { origin: SnapshotOrigin::Upload, ..taken(42) },
+            taken(30),
+            taken(20),
+            taken(10),
+        ];
+
+        assert_eq!(earlier_backups(50, &snapshots, &[]), [snapshot(30), snapshot(20)]);
+        assert_eq!(earlier_backups(51, &snapshots, &[]), [snapshot(50), snapshot(30)]);
+        assert_eq!(earlier_backups(10, &snapshots, &[]), []);
+    }
+
+    #[test]
+    fn log_that_ends_before_the_range_is_preferred_only_if_it_continues_the_last_snapshot() {
+        let timeline = TimelineId::from_random([1; 10]);
+        let first = |to: u8, snapshots: &[Snapshot]| {
+            let window = RestoreWindow {
+                timeline: timeline.clone(),
+                from_revision: JsonU64(10),
+                to_revision: JsonU64(to.into()),
+                from_time: Timestamp(10),
+                to_time: Timestamp(to.into()),
+            };
+            earlier_backups(50, snapshots, &[window]).remove(0)
+        };
+
+        assert_eq!(first(40, &[taken(30)]), EarlierState::Log(timeline.clone()));
+        assert_eq!(first(30, &[taken(30)]), snapshot(30));
+        assert_eq!(first(40, &[Snapshot { discarded: true, ..taken(41) }, taken(30)]), snapshot(30));
+        assert_eq!(first(40, &[Snapshot { at: Timestamp(45), ..taken(30) }]), snapshot(30), "restored by hand");
+    }
+}
