@@ -109,6 +109,15 @@ impl EtcdError {
         self.is_refused_with("request is too large") || self.is_refused_with("message larger than max")
     }
 
+    /// Whether a transaction exceeds the member's `--max-txn-ops`.
+    pub fn is_too_many_operations(&self) -> bool {
+        self.is_refused_with("too many operations in txn request")
+    }
+
+    pub(crate) fn is_empty_key(&self) -> bool {
+        self.is_refused_with("key is not provided")
+    }
+
     /// Whether the response exceeds this client's decoding limit or etcd's sending limit.
     pub fn is_response_too_large(&self) -> bool {
         self.is_refused_with("decoded message length too large")

@@ -82,7 +82,8 @@ impl RangePager {
 
 /// The limit to retry with after a response that was too large. `None` for other errors, or if the limit is already 1.
 pub fn reduced_limit(limit: usize, error: &EtcdError) -> Option<usize> {
-    (limit > 1 && is_response_too_large(error)).then(|| (limit / PAGE_SHRINK_FACTOR).max(1))
+    (limit > 1 && (is_response_too_large(error) || error.is_too_many_operations()))
+        .then(|| (limit / PAGE_SHRINK_FACTOR).max(1))
 }
 
 /// Whether the response exceeded a size limit. The error text is tonic's.

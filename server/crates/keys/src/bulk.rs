@@ -13,7 +13,7 @@ use quorate_etcd::{EtcdError, MemberClient, Pair, PutLease, Range};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The maximum number of keys per transaction. etcd's default limit is 128 (`--max-txn-ops`).
+/// The maximum number of keys per batch. etcd's default limit is 128 (`--max-txn-ops`).
 pub const BATCH_KEYS: usize = 100;
 /// The maximum size of a transaction, except for a single large key. etcd's default limit is 1.5 MiB
 /// (`--max-request-bytes`).
@@ -152,6 +152,8 @@ pub struct Decision {
     pub lacks_lease: bool,
     /// The key's current `mod_revision`, or 0.
     pub mod_revision: i64,
+    /// The size of the key's current value.
+    pub current_bytes: usize,
 }
 
 /// Reads the current keys and leases, and returns one decision for each record.
@@ -176,6 +178,7 @@ pub async fn decide_batch(
             lease: lease.unwrap_or_default(),
             lacks_lease: lease.is_none(),
             mod_revision: pair.map_or(0, |pair| pair.mod_revision),
+            current_bytes: pair.map_or(0, |pair| pair.value.len()),
         });
     }
     Ok(decisions)

@@ -17,7 +17,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, KeyFileId};
-use quorate_etcd::MemberClient;
+use quorate_etcd::{MemberClient, TxnLimit, TxnSize};
 use quorate_keys::RangeReader;
 use quorate_keys::bulk::{self, Decision, ImportRules, invalid_reason, oversize_warning};
 use quorate_keys::files::{KeyRecord, with_record_number};
@@ -64,6 +64,9 @@ pub(crate) struct ImportForecast {
     /// The first keys that would be created or overwritten.
     pub sample: Vec<Key>,
     pub has_kubernetes_keys: bool,
+    /// Why the writes, or their rollback, need several transactions.
+    pub split_reason: Option<String>,
+    pub rollback_split_reason: Option<String>,
 }
 
 pub(crate) enum RecordOrigin {
@@ -189,6 +192,7 @@ impl Planner {
         let mut forecast = ImportForecast { records: records.count, ..ImportForecast::default() };
         let deadline = Instant::now() + MAX_SCAN_TIME;
         let mut bytes = 0;
+        let (mut size, mut rollback_size) = (TxnSize::default(), TxnSize::default());
         while Instant::now() < deadline
             && bytes < MAX_SCAN_BYTES
             && let Some(batch) = records.next().await?
@@ -198,13 +202,50 @@ impl Planner {
             for (record, decision) in batch.iter().zip(decisions) {
                 bytes += (record.key.0.len() + record.value.len()) as u64;
                 forecast.add_record(record, decision);
+                if matches!(decision.action, ImportAction::Add | ImportAction::Change) {
+                    size.add_write(record.key.0.len(), record.value.len());
+                    rollback_size.add_write(record.key.0.len(), decision.current_bytes);
+                }
             }
         }
+
+        forecast.split_reason = match forecast.scanned < forecast.records {
+            true => Some("the source is too large to check completely".into()),
+            false => split_reason(&client, size).await,
+        };
+        forecast.rollback_split_reason = match forecast.split_reason.clone() {
+            None if forecast.changes > 0 => split_reason(&client, rollback_size).await,
+            reason => reason,
+        };
         Ok(forecast)
     }
 }
 
+/// Returns the reason if writes of `size` do not fit in one transaction.
+async fn split_reason(client: &MemberClient, size: TxnSize) -> Option<String> {
+    Some(match client.exceeded_txn_limit(size, REQUEST_TIMEOUT).await {
+        Ok(None) => return None,
+        Ok(Some(TxnLimit::Operations)) => {
+            format!("{} writes exceed the cluster's --max-txn-ops", format_thousands(size.writes as u64))
+        }
+        Ok(Some(TxnLimit::Bytes)) => "the keys and values exceed the cluster's --max-request-bytes".into(),
+        Ok(Some(TxnLimit::Memory)) => "the keys and values exceed 32 MiB".into(),
+        Err(error) => format!("the cluster's limits could not be checked ({error})"),
+    })
+}
+
 impl ImportForecast {
+    pub fn transaction_note(&self) -> String {
+        let atomic = "All keys are written in one transaction, so clients see all changes at one revision.";
+        match (&self.split_reason, &self.rollback_split_reason) {
+            (None, None) => atomic.to_owned(),
+            (None, Some(reason)) => format!("{atomic} A rollback needs several transactions, because {reason}."),
+            (Some(reason), _) => format!(
+                "The keys are written in several transactions, because {reason}. Clients can see a partial result."
+            ),
+        }
+    }
+
     fn add_record(&mut self, record: &KeyRecord, decision: Decision) {
         let outcome = decision.action;
         self.without_lease += u64::from(decision.lacks_lease && outcome == ImportAction::Skip);

@@ -19,6 +19,7 @@ mod keys_export;
 mod keys_history;
 mod keys_operations;
 mod keys_recent;
+mod keys_transactions;
 mod keys_undo;
 mod live;
 mod local_encryption;

@@ -76,12 +76,17 @@ pub enum KeysCall {
         /// Creates keys whose lease is gone without a lease, instead of skipping them.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         allow_permanent: bool,
+        /// Writes all keys in one transaction, or none.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        atomic: bool,
     },
     /// Rolls back `Put`: restores or deletes the keys that have not changed since.
     #[serde(rename = "put_back")]
     UndoPut {
         /// The file that was written.
         file: KeyFileRef,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        atomic: bool,
     },
     /// Deletes the keys in the backup file that have not changed since they were saved.
     Delete {
@@ -120,7 +125,7 @@ impl KeysCall {
             Self::BackUp { file, .. } => {
                 format!("get the current values for {} and save them to an encrypted file on the console", file.label())
             }
-            Self::Put { file, mode, revision, allow_permanent } => {
+            Self::Put { file, mode, revision, allow_permanent, atomic } => {
                 let existing_keys = match mode {
                     ImportMode::Skip => "skip existing keys".to_owned(),
                     ImportMode::Overwrite => match revision {
@@ -136,10 +141,11 @@ impl KeysCall {
                     }
                 };
                 let leases = if *allow_permanent { "; create keys whose lease is gone without a lease" } else { "" };
-                format!("put {}; {existing_keys}{leases}", file.label())
+                format!("put {}{}; {existing_keys}{leases}", file.label(), in_one_txn(*atomic))
             }
-            Self::UndoPut { file } => {
-                format!("restore the previous values for {}, except keys that changed after the put", file.label())
+            Self::UndoPut { file, atomic } => {
+                let (file, txn) = (file.label(), in_one_txn(*atomic));
+                format!("restore the previous values for {file}{txn}, except keys that changed after the put")
             }
             Self::Delete { prefix } => {
                 format!("del {}, except keys that changed after they were saved", describe_prefix(prefix))
@@ -176,6 +182,10 @@ impl KeysCall {
             }
         }
     }
+}
+
+fn in_one_txn(atomic: bool) -> &'static str {
+    if atomic { " in one transaction" } else { "" }
 }
 
 pub(crate) fn describe_prefix(prefix: &Key) -> String {

@@ -1,8 +1,8 @@
 //! Runs bulk key effects.
 //!
-//! Each batch is one transaction, conditional on the revisions read just before. After a lost response the keys are
-//! read again instead of resending. Completed writes are skipped, so an interrupted step can be repeated. Values move
-//! only between etcd and encrypted files and never appear in output.
+//! Each batch, or the whole file of an atomic call, is one transaction, conditional on the revisions read just before.
+//! After a lost response the keys are read again instead of resending. Completed writes are skipped, so an interrupted
+//! step can be repeated. Values move only between etcd and encrypted files and never appear in output.
 
 mod batch;
 mod file;
@@ -13,7 +13,7 @@ mod tally;
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall, LaneLocation};
 use crate::error::{CallError, OperationError};
-use batch::BatchAction;
+use batch::{BatchAction, BatchPlan};
 use file::{KeyFileReader, KeyFileWriter};
 use quorate_domain::KeyFileId;
 use quorate_domain::keys::{ImportMode, Key};
@@ -33,6 +33,8 @@ struct BulkRun<'a> {
     location: &'a LaneLocation,
     cluster: &'a ClusterTarget,
     client: Option<MemberClient>,
+    /// The most writes per transaction. It shrinks if the cluster's limits are below the size of a batch.
+    max_writes: usize,
     tally: BulkKeyCounts,
 }
 
@@ -44,21 +46,22 @@ impl StepExecutor {
         cluster: &ClusterTarget,
         call: &KeysCall,
     ) -> Result<(), OperationError> {
-        let mut run = BulkRun { executor: self, location, cluster, client: None, tally: BulkKeyCounts::default() };
+        let (max_writes, tally) = (bulk::BATCH_KEYS, BulkKeyCounts::default());
+        let mut run = BulkRun { executor: self, location, cluster, client: None, max_writes, tally };
         match call {
             KeysCall::Export { prefix, renamed, revision, into, purpose } => {
                 run.export(prefix, renamed.as_ref(), revision.0, into, purpose).await
             }
             KeysCall::BackUp { file, purpose } => run.back_up(file, purpose).await,
-            KeysCall::Put { file, mode, revision, allow_permanent } => {
+            KeysCall::Put { file, mode, revision, allow_permanent, atomic } => {
                 let revision = revision.map(|revision| revision.0);
-                run.put(file, ImportRules { mode: *mode, revision, allow_permanent: *allow_permanent }).await
+                run.put(file, ImportRules { mode: *mode, revision, allow_permanent: *allow_permanent }, *atomic).await
             }
             KeysCall::Restore => {
                 let rules = ImportRules { mode: ImportMode::Skip, revision: None, allow_permanent: false };
-                run.put(&KeyFileRef::Backup, rules).await
+                run.put(&KeyFileRef::Backup, rules, false).await
             }
-            KeysCall::UndoPut { file } => run.undo_put(file).await,
+            KeysCall::UndoPut { file, atomic } => run.undo_put(file, *atomic).await,
             KeysCall::Delete { .. } => run.delete().await,
             KeysCall::SaveChanges { range, include_leased, only_deleted, earlier } => {
                 run.save_changes(range, *include_leased, *only_deleted, earlier.as_ref()).await
@@ -121,14 +124,8 @@ impl BulkRun<'_> {
         Ok(self.finish_file(file).await?)
     }
 
-    async fn put(&mut self, source: &KeyFileRef, rules: ImportRules) -> Result<(), OperationError> {
-        let mut records = self.open_file(source).await?;
-        let action = BatchAction::Put(rules);
-        while let Some(batch) = records.next_batch().await? {
-            self.check_cancelled().await?;
-            self.apply_batch(&batch, &action).await?;
-            self.report_progress("written");
-        }
+    async fn put(&mut self, source: &KeyFileRef, rules: ImportRules, atomic: bool) -> Result<(), OperationError> {
+        self.apply_file(source, Some(rules), atomic).await?;
         let skipped_label = match self.tally.without_lease {
             0 => "skipped".to_owned(),
             count => format!("skipped ({} with an expired or unknown lease)", format_thousands(count)),
@@ -137,21 +134,52 @@ impl BulkRun<'_> {
         Ok(())
     }
 
-    async fn undo_put(&mut self, source: &KeyFileRef) -> Result<(), OperationError> {
-        let mut records = self.open_file(source).await?;
+    async fn undo_put(&mut self, source: &KeyFileRef, atomic: bool) -> Result<(), OperationError> {
         // Keys are written only after the backup is complete, so without a backup there is nothing to roll back.
-        let Some(mut backup) = self.open_if_stored(&KeyFileRef::Backup).await? else { return Ok(()) };
-        while let Some(batch) = records.next_batch().await? {
-            self.check_cancelled().await?;
-            let mut previous = Vec::with_capacity(batch.len());
-            for record in &batch {
-                previous.push(backup.next_if_key(&record.key).await?);
-            }
-            self.apply_batch(&batch, &BatchAction::RollBack(&previous)).await?;
-            self.report_progress("restored");
+        if self.open_if_stored(&KeyFileRef::Backup).await?.is_none() {
+            return Ok(());
         }
+        self.apply_file(source, None, atomic).await?;
         self.print_summary("restored", "already restored", "skipped (changed in the meantime)");
         Ok(())
+    }
+
+    /// Writes the keys of `source` by `rules`. Without rules, rolls them back to the backup.
+    async fn apply_file(
+        &mut self,
+        source: &KeyFileRef,
+        rules: Option<ImportRules>,
+        atomic: bool,
+    ) -> Result<(), OperationError> {
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let mut backup = if rules.is_none() { Some(self.open_file(&KeyFileRef::Backup).await?) } else { None };
+            let mut records = self.open_file(source).await?;
+            let mut whole = BatchPlan::default();
+
+            while let Some(batch) = records.next_batch().await? {
+                self.check_cancelled().await?;
+                let mut previous = Vec::new();
+                if let Some(backup) = &mut backup {
+                    for record in &batch {
+                        previous.push(backup.next_if_key(&record.key).await?);
+                    }
+                }
+
+                let action = rules.map_or(BatchAction::RollBack(&previous), BatchAction::Put);
+                if atomic {
+                    whole.append(self.plan_batch(&batch, &action).await?)?;
+                } else {
+                    self.apply_batch(&batch, &action).await?;
+                    self.report_progress(if rules.is_some() { "written" } else { "restored" });
+                }
+            }
+
+            if !atomic || self.commit_atomically(&whole, attempt).await? {
+                return Ok(());
+            }
+        }
     }
 
     async fn delete(&mut self) -> Result<(), OperationError> {

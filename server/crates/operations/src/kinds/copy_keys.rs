@@ -92,6 +92,7 @@ fn build_plan(
         mode,
         params.allow_permanent,
         params.destination_revision,
+        forecast.as_ref().ok(),
     ));
     let message =
         format!("{} in {}; {}", bulk::describe_keys(source.keys, &params.prefix), from.name, source.size_summary());

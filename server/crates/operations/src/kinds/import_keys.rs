@@ -45,7 +45,8 @@ fn build_plan(
     let file = KeyFileRef::Stored(params.file.clone());
     let params_json = serde_json::to_value(params)?;
     let mut plan = bulk::plan(KIND, record, format!("{}: import keys", record.name), params_json);
-    plan.steps = put_steps(KIND, &target, file, params.mode, params.allow_permanent, params.revision);
+    plan.steps =
+        put_steps(KIND, &target, file, params.mode, params.allow_permanent, params.revision, forecast.as_ref().ok());
     add_forecast(&mut plan, forecast);
     Ok(plan)
 }
@@ -75,12 +76,15 @@ pub(super) fn put_steps(
     mode: ImportMode,
     allow_permanent: bool,
     revision: Option<JsonU64>,
+    forecast: Option<&ImportForecast>,
 ) -> Vec<Step> {
+    let atomic = forecast.is_some_and(|forecast| forecast.split_reason.is_none());
+    let is_rollback_atomic = forecast.is_some_and(|forecast| forecast.rollback_split_reason.is_none());
     let backup = KeysCall::BackUp { file: file.clone(), purpose: format!("before {}", kind.name()) };
-    let put = KeysCall::Put { file: file.clone(), mode, revision, allow_permanent };
+    let put = KeysCall::Put { file: file.clone(), mode, revision, allow_permanent, atomic };
     vec![
         bulk::step("keep", "Back up the current values to an encrypted file", target, backup, None),
-        bulk::step("put", "Write the keys", target, put, Some(KeysCall::UndoPut { file })),
+        bulk::step("put", "Write the keys", target, put, Some(KeysCall::UndoPut { file, atomic: is_rollback_atomic })),
     ]
 }
 
@@ -89,6 +93,7 @@ pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, Cal
         Ok(forecast) => {
             plan.checks.extend(forecast.checks());
             plan.warnings.extend(forecast.has_kubernetes_keys.then(bulk::kubernetes_warning));
+            plan.notes.push(forecast.transaction_note());
             plan.expected_seconds = bulk::estimated_seconds(forecast.records * 2);
         }
         Err(reason) => plan.checks.push(bulk::scan_failed_check(&reason)),
@@ -143,6 +148,14 @@ pub(crate) mod tests {
         assert_eq!(keys, ["keep", "put"]);
         assert_eq!((plan.steps[1].lanes[0].undo.len(), plan.can_start()), (1, true));
         assert!(!plan_for(Err("no member answers".into())).can_start());
+    }
+
+    #[test]
+    fn digest_covers_whether_the_import_is_one_transaction() {
+        let reason = Some("200 writes exceed the cluster's --max-txn-ops".to_owned());
+        let forecast = ImportForecast { records: 2, scanned: 2, adds: 2, ..ImportForecast::default() };
+        let split = ImportForecast { split_reason: reason.clone(), rollback_split_reason: reason, ..forecast.clone() };
+        assert_ne!(plan_for(Ok(forecast)).digest(), plan_for(Ok(split)).digest());
     }
 
     #[test]

@@ -2,8 +2,9 @@
 //! are only counted.
 
 use super::REQUEST_TIMEOUT;
+use crate::error::CallError;
 use quorate_domain::keys::ImportAction;
-use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, PutLease, Write};
+use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, PutLease, TxnSize, Write};
 use quorate_keys::LiveLeases;
 use quorate_keys::bulk::{self, Decision, ImportRules};
 use quorate_keys::files::KeyRecord;
@@ -35,6 +36,30 @@ pub(super) struct BatchPlan {
     pub(super) skipped: u64,
     /// The skipped keys whose lease is gone.
     pub(super) without_lease: u64,
+    /// The size of the appended writes.
+    size: TxnSize,
+}
+
+impl BatchPlan {
+    /// Adds another batch to this transaction.
+    pub(super) fn append(&mut self, other: Self) -> Result<(), CallError> {
+        for write in &other.txn.writes {
+            match write {
+                Write::Put { key, value, .. } => self.size.add_write(key.len(), value.len()),
+                Write::Delete { key } => self.size.add_write(key.len(), 0),
+            }
+        }
+        if self.size.exceeds_memory_limit() {
+            return Err("the changes no longer fit in one transaction. Roll back and create a new plan".into());
+        }
+
+        self.txn.guards.extend(other.txn.guards);
+        self.txn.writes.extend(other.txn.writes);
+        self.unchanged += other.unchanged;
+        self.skipped += other.skipped;
+        self.without_lease += other.without_lease;
+        Ok(())
+    }
 }
 
 impl BatchAction<'_> {

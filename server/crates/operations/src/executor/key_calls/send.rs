@@ -1,7 +1,7 @@
 //! Sends bulk key requests through one member at a time, with retries. A request is resent only if it certainly changed
 //! nothing; after a lost response, the batch is planned again.
 
-use super::batch::BatchAction;
+use super::batch::{BatchAction, BatchPlan};
 use super::{BulkRun, REQUEST_TIMEOUT};
 use crate::error::CallError;
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, RangeReply, TxnOutcome};
@@ -16,30 +16,67 @@ const MAX_ATTEMPTS: u32 = 12;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl BulkRun<'_> {
-    /// Plans and commits a batch. Starts again after a conflict or a lost response.
-    pub(super) async fn apply_batch(&mut self, batch: &[KeyRecord], action: &BatchAction<'_>) -> Result<(), CallError> {
+    pub(super) async fn plan_batch(
+        &mut self,
+        batch: &[KeyRecord],
+        action: &BatchAction<'_>,
+    ) -> Result<BatchPlan, CallError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let client = self.connect().await?;
-            let batch_plan = match action.plan(&client, batch).await {
-                Ok(batch_plan) => batch_plan,
-                Err(error) => {
-                    self.back_off(&error, attempt).await?;
-                    continue;
-                }
-            };
-            let write_count = batch_plan.txn.writes.len() as u64;
-            let committed = write_count == 0
-                || self.try_commit_txn(&batch_plan.txn, attempt).await?.is_some_and(|outcome| outcome.succeeded);
-            if committed {
-                self.tally.applied += write_count;
-                self.tally.unchanged += batch_plan.unchanged;
-                self.tally.skipped += batch_plan.skipped;
-                self.tally.without_lease += batch_plan.without_lease;
-                return Ok(());
+            match action.plan(&self.connect().await?, batch).await {
+                Ok(batch_plan) => return Ok(batch_plan),
+                Err(error) => self.back_off(&error, attempt).await?,
             }
         }
+    }
+
+    /// Plans and commits a batch, in parts if the cluster's limits require that. Starts again after a conflict or a
+    /// lost response.
+    pub(super) async fn apply_batch(&mut self, batch: &[KeyRecord], action: &BatchAction<'_>) -> Result<(), CallError> {
+        let (mut attempt, mut written) = (0, 0);
+        'plan: loop {
+            attempt += 1;
+            let mut batch_plan = self.plan_batch(batch, action).await?;
+            batch_plan.unchanged = batch_plan.unchanged.saturating_sub(written);
+
+            let (mut guards, mut writes) = (batch_plan.txn.guards.as_slice(), batch_plan.txn.writes.as_slice());
+            while !writes.is_empty() {
+                let count = writes.len().min(self.max_writes);
+                let part = GuardedTxn { guards: guards[..count].to_vec(), writes: writes[..count].to_vec() };
+                let result = self.connect().await?.guarded_txn(&part, REQUEST_TIMEOUT).await;
+                if count > 1 && result.as_ref().is_err_and(exceeds_limit) {
+                    self.max_writes = count / 2;
+                    continue;
+                }
+                if !self.check_outcome(result, attempt).await?.is_some_and(|outcome| outcome.succeeded) {
+                    continue 'plan;
+                }
+                written += count as u64;
+                (guards, writes) = (&guards[count..], &writes[count..]);
+            }
+
+            self.count_batch(&batch_plan, written);
+            return Ok(());
+        }
+    }
+
+    /// Commits all writes or none. Returns `false` if they must be planned again.
+    pub(super) async fn commit_atomically(&mut self, whole: &BatchPlan, attempt: u32) -> Result<bool, CallError> {
+        if !whole.txn.writes.is_empty() {
+            let outcome = self.try_commit_txn(&whole.txn, attempt).await?;
+            let Some(outcome) = outcome.filter(|outcome| outcome.succeeded) else { return Ok(false) };
+            self.executor.print(self.location, format!("wrote revision {} in one transaction", outcome.revision));
+        }
+        self.count_batch(whole, whole.txn.writes.len() as u64);
+        Ok(true)
+    }
+
+    fn count_batch(&mut self, batch_plan: &BatchPlan, written: u64) {
+        self.tally.applied += written;
+        self.tally.unchanged += batch_plan.unchanged;
+        self.tally.skipped += batch_plan.skipped;
+        self.tally.without_lease += batch_plan.without_lease;
     }
 
     /// Sends a transaction. Returns `None` if the outcome is unknown and the keys must be checked again.
@@ -48,8 +85,16 @@ impl BulkRun<'_> {
         txn: &GuardedTxn,
         attempt: u32,
     ) -> Result<Option<TxnOutcome>, CallError> {
-        let client = self.connect().await?;
-        match client.guarded_txn(txn, REQUEST_TIMEOUT).await {
+        let result = self.connect().await?.guarded_txn(txn, REQUEST_TIMEOUT).await;
+        self.check_outcome(result, attempt).await
+    }
+
+    async fn check_outcome(
+        &mut self,
+        result: Result<TxnOutcome, EtcdError>,
+        attempt: u32,
+    ) -> Result<Option<TxnOutcome>, CallError> {
+        match result {
             Ok(outcome) if !outcome.succeeded && attempt >= MAX_ATTEMPTS => {
                 Err("too many conflicts with concurrent writes. Retry when the keys change less often".into())
             }
@@ -121,6 +166,10 @@ impl BulkRun<'_> {
     }
 }
 
+fn exceeds_limit(error: &EtcdError) -> bool {
+    error.is_too_many_operations() || error.is_request_too_large()
+}
+
 fn explain_etcd_error(error: &EtcdError) -> String {
     if error.is_compacted() {
         return "the reviewed revision has been compacted. Roll back and create a new plan".into();
@@ -133,6 +182,9 @@ fn explain_etcd_error(error: &EtcdError) -> String {
     }
     if error.is_request_too_large() {
         return "request is too large for etcd. Raise --max-request-bytes, then retry".into();
+    }
+    if error.is_too_many_operations() {
+        return "too many operations in txn request. Raise --max-txn-ops and retry, or create a new plan".into();
     }
     error.to_string()
 }
