@@ -95,6 +95,7 @@ impl Modify for SharedComponents {
 fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
     let (mut router, mut document) = OpenApiRouter::<AppState>::with_openapi(ApiDoc::openapi())
         .routes(routes!(plans::make_plan))
+        .routes(routes!(plans::get_plan_differences))
         .routes(routes!(operations::list_operations, operations::start_operation))
         .routes(routes!(operations::get_operation))
         .routes(routes!(operations::get_operation_output))

@@ -1,6 +1,7 @@
 //! Plans and operations.
 
 use super::wire::calls;
+use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::cleanup::Leftovers;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
@@ -28,6 +29,9 @@ calls! {
 
     /// Creates a plan without changing anything.
     operator fn plan(plan: PlanRequest) -> PlanView;
+
+    /// Compares the source of a copy or an import with its target.
+    operator fn plan_differences(plan: PlanRequest) -> PlanDifferences;
 
     /// Starts the reviewed plan, or returns the new plan if it has changed.
     operator fn start(start: StartRequest) -> StartResult;

@@ -4,6 +4,7 @@ use super::RequestContext;
 use async_trait::async_trait;
 use quorate_app::rpc::operations::{Calls, StartResult};
 use quorate_core::act;
+use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::cleanup::Leftovers;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
@@ -20,6 +21,11 @@ impl Calls for RequestContext {
         let actor = self.actor()?;
         let permit = self.console.operations.permit_run(actor, &plan.kind, &plan.params).await?;
         Ok(self.console.operations.plan(&permit, plan).await?)
+    }
+
+    async fn plan_differences(&self, plan: PlanRequest) -> Result<PlanDifferences, Problem> {
+        let permit = self.console.operations.permit_run(self.actor()?, &plan.kind, &plan.params).await?;
+        Ok(self.console.operations.plan_differences(&permit, plan).await?)
     }
 
     async fn start(&self, start: StartRequest) -> Result<StartResult, Problem> {

@@ -61,6 +61,8 @@ fn access_table() -> Vec<AccessRule> {
     }});
     vec![
         row("make_plan", "POST /plans", Admin).with_body(install),
+        row("get_plan_differences", "POST /plans/differences", Operator)
+            .with_body(json!({"kind": "import_keys", "params": {}})),
         row("list_operations", "GET /operations", Viewer),
         row("start_operation", "POST /operations", Admin).with_body(start),
         row("get_operation", "GET /operations/op-none", Viewer),

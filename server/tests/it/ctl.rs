@@ -120,6 +120,26 @@ async fn alert_is_silenced_by_the_code_of_its_finding() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn plan_of_a_copy_lists_its_differences_and_has_values_only_on_request() {
+    let fixture = Fixture::new().await;
+    for key in ["/a/port", "/b/port", "/b/extra"] {
+        let put = json!({"key": key, "seen": "0", "value": format!("value of {key}")});
+        fixture.api.try_put(&format!("{}/keys/value", fixture.path), put).await.assert_success();
+    }
+    let dir = tempfile::tempdir().expect("directory");
+    let file = dir.path().join("params.yaml");
+    std::fs::write(&file, "cluster: orders\nfrom: orders\nprefix: /a/\nto_prefix: /b/\nmode: overwrite\n")
+        .expect("write");
+    let copy = format!("run copy_keys {} --dry-run", file.display());
+
+    let plan = fixture.ctl.run(0, &copy).await.0;
+    assert_contains_all(&plan, &["in one transaction", "overwrite /b/port", "keep /b/extra"]);
+    assert!(!plan.contains("value of"), "{plan}");
+    let verbose = fixture.ctl.run(0, &format!("{copy} --verbose")).await.0;
+    assert_contains_all(&verbose, &["- value of /b/port", "+ value of /a/port"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ctl_changes_a_cluster_only_when_confirmed() {
     let fixture = Fixture::new().await;
     fixture.put_key().await;

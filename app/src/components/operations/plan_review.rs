@@ -1,6 +1,7 @@
 //! The plan review at the end of every wizard: the outcome, the risks and the way back, with the rest collapsed. The start
 //! request always sends the digest of the plan on screen.
 
+use super::differences::plan_differences;
 use super::steps::step_list;
 use super::{checks, plan_summary};
 use crate::components::RequestTask;
@@ -133,6 +134,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         <section class="review" aria-label="Plan">
             <div role="status">{move || changes.get().map(plan_changed_note)}</div>
             {move || plan.with(review_body)}
+            {move || plan.with(plan_differences)}
             <details class="review-more review-export">
                 <summary>"Export"</summary>
                 <div class="form-actions"><Button label="Copy as shell runbook" on_press=runbook/>{print_button()}</div>

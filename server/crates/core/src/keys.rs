@@ -6,6 +6,7 @@ mod bulk_access;
 pub(crate) mod client;
 mod closed;
 mod compare;
+mod differences;
 mod edit;
 mod etcd_users;
 mod export;

@@ -38,6 +38,7 @@ use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::permit::{ActionMarker, Permit, RunPermit, act, scope_of};
+use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::operations::{
     OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
@@ -124,6 +125,16 @@ impl Operations {
         let waits = self.plans_in_progress.begin(permit.actor());
         let plan = waits.observe(Box::pin(self.make_plan(permit, &request.kind, request.params))).await?;
         self.plan_view(&plan).await.inspect(|view| self.shown_plans.add(permit.actor(), view))
+    }
+
+    /// Compares the source of a copy or an import with its target, as far as the caller may read them.
+    pub async fn plan_differences(
+        &self,
+        permit: &RunPermit,
+        request: PlanRequest,
+    ) -> Result<PlanDifferences, CoreError> {
+        let params = self.parse_and_authorize_params(permit, &request.kind, &request.params).await?;
+        self.keys.plan_differences(permit.actor(), &params).await
     }
 
     /// Parses the parameters and checks that the caller may use the keys, hosts and snapshot they refer to.

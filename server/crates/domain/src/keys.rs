@@ -3,6 +3,7 @@
 //! authorizes access.
 
 mod bulk;
+mod differences;
 mod edit;
 mod folders;
 mod format;
@@ -13,6 +14,7 @@ mod usage;
 mod value;
 
 pub use bulk::*;
+pub use differences::{PlanDifferences, PlannedChange};
 pub use edit::*;
 pub use folders::folders_of;
 pub use format::*;

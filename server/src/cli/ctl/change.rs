@@ -5,7 +5,8 @@ use super::failure::{Failure, Status};
 use super::print::{self, Format};
 use super::{names, operation};
 use clap::Args;
-use quorate_domain::operations::plan::{DiffChange, EffectView, PlanView, StartOutcome, Verdict};
+use quorate_domain::keys::PlanDifferences;
+use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanView, StartOutcome, Verdict};
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
@@ -78,7 +79,11 @@ impl ChangeArgs {
         names::resolve(client, kind, &mut params).await?;
         print::stderr("Creating the plan...");
         let plan: PlanView = client.post("/plans", &json!({"kind": kind.name(), "params": params})).await?;
-        let text = describe_plan(&plan, self.verbose);
+        let mut text = describe_plan(&plan, self.verbose);
+        if plan.can_start() && matches!(kind, OperationKind::CopyKeys | OperationKind::ImportKeys) {
+            let request = json!({"kind": plan.kind, "params": plan.params});
+            text += &describe_differences(&client.post("/plans/differences", &request).await?, self.verbose);
+        }
         if !plan.can_start() {
             format.show(&plan, &text)?;
             return Err(Failure::new(Status::Refused, "A check failed. Nothing was changed."));
@@ -142,16 +147,39 @@ fn describe_plan(plan: &PlanView, verbose: bool) -> String {
     lines.join("\n")
 }
 
+/// Values need `verbose`, because the output of a script often goes to a log.
+fn describe_differences(differences: &PlanDifferences, verbose: bool) -> String {
+    let mut lines = vec![format!("\n\nDifferences{}:", if verbose { "" } else { " (--verbose shows the values)" })];
+    for change in &differences.changes {
+        let hidden = if change.diff.is_none() { " (value hidden)" } else { "" };
+        lines.push(format!("  {} {}{hidden}", change.action_label(), change.key));
+        if let Some(diff) = change.diff.as_ref().filter(|_| verbose) {
+            lines.extend(diff.lines.iter().filter_map(changed_line).map(|line| format!("    {line}")));
+            lines.extend(diff.truncated.then(|| "    (truncated)".to_owned()));
+        }
+    }
+    lines.extend(differences.only_in_target.iter().map(|key| format!("  keep {key} (only in the target)")));
+
+    let unlisted = differences.unlisted_changes.0 + differences.unlisted_only_in_target.0;
+    lines.extend((unlisted > 0).then(|| format!("  and {unlisted} more")));
+    lines.extend(differences.partial.then(|| "  The comparison stopped at its limit.".to_owned()));
+    lines.join("\n")
+}
+
+fn changed_line(line: &DiffLine) -> Option<String> {
+    match line.change {
+        DiffChange::Same => None,
+        DiffChange::Added => Some(format!("+ {}", line.text)),
+        DiffChange::Removed => Some(format!("- {}", line.text)),
+    }
+}
+
 fn describe_effect(effect: &EffectView) -> String {
     match effect {
         EffectView::Run { host, command, .. } => format!("{host}: {command}"),
         EffectView::PutFile { host, path, ownership, diff } => {
             let mut lines = vec![format!("{host}: write {path} ({ownership})")];
-            lines.extend(diff.iter().filter_map(|line| match line.change {
-                DiffChange::Same => None,
-                DiffChange::Added => Some(format!("+ {}", line.text)),
-                DiffChange::Removed => Some(format!("- {}", line.text)),
-            }));
+            lines.extend(diff.iter().filter_map(changed_line));
             lines.join("\n")
         }
         EffectView::Etcd { call } => call.clone(),

@@ -7,6 +7,7 @@ use super::status;
 use crate::components::display::{Cell, Note, Tone, badge, fact_list};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, close_dialog_button, form, link_button};
 use crate::components::layout::{Dialog, Toasts};
+use crate::components::operations::differences::plan_differences;
 use crate::components::operations::plan_review::review_body;
 use crate::components::{RequestTask, load};
 use crate::data::{BoxedView, memo};
@@ -104,6 +105,7 @@ fn page(detail: ApprovalDetail) -> AnyView {
         page_state.check_plan_unchanged();
     }
     let state = memo(move || page_state.request.with(status));
+    let differences = plan.as_ref().filter(|_| needs_check).and_then(plan_differences);
     view! {
         {browser_tab_title(move || title.clone())}
         <header class="page-head">
@@ -115,7 +117,7 @@ fn page(detail: ApprovalDetail) -> AnyView {
         {plan_change_note(page_state)}
         {decision_buttons(page_state)}
         {match plan {
-            Some(plan) => view! { <section class="review" aria-label="Plan">{review_body(&plan)}</section> }.boxed(),
+            Some(plan) => view! { <section class="review" aria-label="Plan">{review_body(&plan)}{differences}</section> }.boxed(),
             None => view! { <p>"If approved, a single user can start destructive operations on this cluster, and pending requests \
              become void."</p> }.boxed(),
         }}

@@ -14,6 +14,7 @@ mod findings;
 mod host_trust;
 mod keys;
 mod keys_bulk;
+mod keys_differences;
 mod keys_edit;
 mod keys_export;
 mod keys_history;
