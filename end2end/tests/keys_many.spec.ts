@@ -122,3 +122,51 @@ test("many keys are imported, exported, deleted, copied and compared", async ({ 
     await Promise.all([etcd.stop(), other.stop(), late.stop()]);
   }
 });
+
+test("two prefixes are compared, and the copy between them shows its differences and is one revision", async ({ page, console: server, expectedTrouble }) => {
+  expectedTrouble.push(...refusal(403, "/rpc/start"));
+  const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
+  let id = "";
+  try {
+    await server.api.run("adopt_cluster", { name: "stages", endpoint: etcd.client, daily_backup: false });
+    id = (await server.api.healthy("stages", 1)).id;
+    const keys = { "/test/added": "fresh", "/test/port": "6432", "/live/port": "5432", "/live/extra": "stays" };
+    let revision = 0;
+    for (const [key, value] of Object.entries(keys)) {
+      revision = Number((await server.api.call("PUT", `/clusters/${id}/keys/value`, { key, value, seen: "0" })).revision);
+    }
+    await logIn(page, server.logins.admin);
+
+    await open(page, `/clusters/${id}/compare-keys?prefix=/test/`);
+    await page.getByLabel("Compare with").selectOption({ label: "stages (this cluster)" });
+    await page.getByLabel("Target prefix").fill("/live/");
+    await page.getByRole("button", { name: "Compare", exact: true }).click();
+    await expect(page.getByText("1 only in source · 1 only in target · 1 different · 0 identical")).toBeVisible();
+    const differences = page.getByRole("region", { name: "Differences" });
+    const row = (key: string) => differences.getByRole("listitem").filter({ hasText: key });
+    await row("/test/port").getByRole("button", { name: "Compare values" }).click();
+    await expect(row("/test/port").locator(".diff-removed").first()).toContainText("5432");
+    await expect(row("/live/extra")).toContainText("only in target");
+
+    await page.getByRole("link", { name: "Copy from stages /test/ to stages /live/…" }).click();
+    await expect(page.getByLabel("Destination prefix")).toHaveValue("/live/");
+    await page.getByLabel("Existing keys").selectOption("overwrite");
+    await page.getByRole("button", { name: "Review the plan" }).click();
+    await expect(page.getByText("All keys are written in one transaction")).toBeVisible({ timeout: 30_000 });
+    await expect(row("/live/port").locator(".diff-added").first()).toContainText("6432");
+    await expect(row("/live/extra")).toContainText("only in target");
+    await expectAccessible(page);
+    await shotsWideAndNarrow(page, "copy-differences");
+
+    await page.getByRole("button", { name: "Copy", exact: true }).click();
+    await reauthenticateIfAsked(page, page.locator(".run-status"), server.logins.admin.password);
+    await expectOutcome(page.locator(".note-title", { hasText: /^Done/ }), 30_000);
+    for (const key of ["/live/added", "/live/port"]) {
+      expect(Number((await server.api.get(`/clusters/${id}/keys/value?key=${key}`)).meta.mod_revision)).toBe(revision + 1);
+    }
+  } finally {
+    await page.goto("about:blank");
+    if (id) await server.api.call("DELETE", `/clusters/${id}`);
+    await etcd.stop();
+  }
+});

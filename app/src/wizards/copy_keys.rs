@@ -10,6 +10,7 @@ use crate::wizards::{
     request_plan, wizard_form,
 };
 use leptos::prelude::*;
+use leptos_router::hooks::use_query_map;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::keys::{CopyKeysParams, ImportMode};
@@ -20,12 +21,16 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn CopyKeys() -> AnyView {
     let (plan, prefix, to) = (plan_signal(), prefix_from_query(), query_param("to"));
+    let to_prefix = use_query_map().with_untracked(|query| query.get("to_prefix"));
     let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::keys::copy_targets().await?))
     });
     load_page("Copy keys", data, move |(from, targets)| {
         let form = CopyForm::new(&from.id, prefix, &targets, &to);
+        if let Some(to_prefix) = &to_prefix {
+            form.to_prefix.set(to_prefix.clone());
+        }
         form_or_review(plan, "Copy", move || form_view(form, &from, &targets, plan))
     })
 }

@@ -1,4 +1,4 @@
-//! Compares the keys of two clusters, or of two revisions of one cluster.
+//! Compares the keys of two clusters, prefixes or revisions.
 //!
 //! All pages are read at the source and target revisions of the first response. The counts are complete even if the
 //! list is truncated. Values are loaded one key at a time.
@@ -70,7 +70,7 @@ pub(crate) fn CompareKeys() -> AnyView {
         let default_target =
             clusters.iter().find(|(id, _)| *id != source.id).map_or(&source.id, |(id, _)| id).to_string();
         let others = clusters.into_iter().map(|(id, name)| {
-            let label = if id == source.id { format!("{name} (this cluster, at another revision)") } else { name };
+            let label = if id == source.id { format!("{name} (this cluster)") } else { name };
             (id.to_string(), label)
         });
         let targets = others.collect();
@@ -85,6 +85,8 @@ pub(super) struct CompareState {
     targets: StoredValue<Vec<(String, String)>>,
     target: RwSignal<String>,
     prefix: RwSignal<String>,
+    /// Empty for the same prefix as the source.
+    other_prefix: RwSignal<String>,
     revision: RwSignal<String>,
     other_revision: RwSignal<String>,
     results: RwSignal<Option<CompareResults>>,
@@ -112,6 +114,7 @@ impl CompareState {
             targets: StoredValue::new(targets),
             target: RwSignal::new(target),
             prefix,
+            other_prefix: RwSignal::new(String::new()),
             revision: RwSignal::new(String::new()),
             other_revision: RwSignal::new(String::new()),
             results: RwSignal::new(None),
@@ -142,7 +145,8 @@ impl CompareState {
 
     fn compare(self, target: &str) {
         let revisions = (self.revision.get_untracked(), self.other_revision.get_untracked());
-        match query(&self.id(), target, &self.prefix.read_untracked(), (&revisions.0, &revisions.1)) {
+        let prefixes = (self.prefix.get_untracked(), self.other_prefix.get_untracked());
+        match query(&self.id(), target, (&prefixes.0, &prefixes.1), (&revisions.0, &revisions.1)) {
             Ok(query) => {
                 self.results.set(Some(CompareResults { query, ..CompareResults::default() }));
                 self.visible_count.set(PAGE_SIZE);
@@ -197,6 +201,7 @@ impl CompareState {
                     <h2>"Compare the keys of "<bdi>{name}</bdi></h2>
                     <Field label="Prefix (empty for all keys)" name="prefix" verbatim=true value=self.prefix mono=true hint=KEY_HINT error=task.field_error("prefix")/>
                     <Select label="Compare with" name="other" value=self.target options=options/>
+                    <Field label="Target prefix (empty for the same prefix)" name="other_prefix" verbatim=true value=self.other_prefix mono=true error=task.field_error("other_prefix")/>
                     <div class="form-grid">
                         <Field label="Source revision (empty for latest)" name="revision" value=self.revision error=task.field_error("revision")/>
                         <Field label="Target revision (empty for latest)" name="other_revision" value=self.other_revision error=task.field_error("other_revision")/>
@@ -314,20 +319,28 @@ impl CompareState {
     fn difference_row(self, key_difference: &KeyDifference) -> AnyView {
         let query =
             self.results.with_untracked(|results| results.as_ref().map(|f| f.query.clone())).unwrap_or_default();
-        let key = Key([query.prefix.as_bytes(), key_difference.key.as_bytes()].concat());
+        let under = |prefix: &Key| Key([prefix.as_bytes(), key_difference.key.as_bytes()].concat());
+        let (source, target) = (under(&query.prefix), under(query.other_prefix.as_ref().unwrap_or(&query.prefix)));
+        let key = if key_difference.kind == DifferenceKind::OnlyThere { target.clone() } else { source.clone() };
         let (tone, label) = match key_difference.kind {
             DifferenceKind::OnlyHere => (Tone::Info, "only in source"),
             DifferenceKind::OnlyThere => (Tone::Quiet, "only in target"),
             DifferenceKind::Differs => (Tone::Info, "different"),
         };
-        key_difference_item(&key, (tone, label), difference_note(key_difference), Some(self.value_loader(query)))
+        key_difference_item(
+            &key,
+            (tone, label),
+            difference_note(key_difference),
+            Some(self.value_loader(query, source, target)),
+        )
     }
 
     /// Returns a loader for both values of a key at the compared revisions.
-    fn value_loader(self, query: CompareQuery) -> DiffLoader {
+    fn value_loader(self, query: CompareQuery, source: Key, target: Key) -> DiffLoader {
         let CompareQuery { revision, other, other_revision, .. } = query;
-        diff_loader(move |key| {
-            let query = CompareValueQuery { key, revision, other: other.clone(), other_key: None, other_revision };
+        diff_loader(move |_| {
+            let (key, other_key) = (source.clone(), Some(target.clone()));
+            let query = CompareValueQuery { key, revision, other: other.clone(), other_key, other_revision };
             rpc::keys::compare_values(self.id(), query)
         })
     }
@@ -335,10 +348,14 @@ impl CompareState {
     /// Renders the links that copy or restore keys after differences were found.
     fn copy_links(self) -> AnyView {
         let results = self.results.get_untracked().filter(|results| results.differences() > 0);
-        let other = results.and_then(|results| Some((results.query.other?, results.query.prefix)));
-        let Some((other, prefix)) = other.filter(|_| self.can_write) else {
+        // Two revisions of one prefix have nothing to copy.
+        let query =
+            results.map(|results| results.query).filter(|query| query.other.is_some() || query.other_prefix.is_some());
+        let Some(CompareQuery { prefix, other, other_prefix, .. }) = query.filter(|_| self.can_write) else {
             return ().into_any();
         };
+        let (other, other_prefix) =
+            (other.unwrap_or_else(|| self.id()), other_prefix.unwrap_or_else(|| prefix.clone()));
         let name_of = |id: &ClusterId| {
             self.targets.with_value(|targets| {
                 targets.iter().find(|(target_id, _)| target_id == id.as_str()).map(|(_, name)| name.clone())
@@ -348,18 +365,24 @@ impl CompareState {
         let Some(target) = name_of(&other) else { return ().into_any() };
         let (source, name) = match self.source.get_value() {
             CompareSource::Cluster(id, name) => (id, name),
+            // A restore keeps the names of the keys.
+            CompareSource::Snapshot(_) if prefix != other_prefix => return ().into_any(),
             CompareSource::Snapshot(_) => {
                 let restore = Callback::new(move |()| self.keys_to_restore.set(Some((prefix.clone(), false))));
                 return view! { <div class="form-actions"><Button label="Restore these keys to a cluster…" on_press=restore/></div> }
                     .into_any();
             }
         };
-        let link = |(from, from_name): (&ClusterId, &str), (to, to_name): (&ClusterId, &str)| {
-            let label = format!("Copy from {from_name} to {to_name}…");
-            view! { <a class=ButtonVariant::Plain.class() href=routes::copy_keys_to(from, to, &prefix)>{label}</a> }
-                .boxed()
+        let side =
+            |name: &str, own: &Key| if prefix == other_prefix { name.to_owned() } else { format!("{name} {own}") };
+        let (source_name, target_name) = (side(&name, &prefix), side(&target, &other_prefix));
+        let link = |from: (&ClusterId, &Key, &str), to: (&ClusterId, &Key, &str)| {
+            let label = format!("Copy from {} to {}…", from.2.trim_end(), to.2.trim_end());
+            let href = routes::copy_keys_to((from.0, from.1), (to.0, to.1));
+            view! { <a class=ButtonVariant::Plain.class() href=href>{label}</a> }.boxed()
         };
-        let (source, target) = ((&source, name.as_str()), (&other, target.as_str()));
+        let (source, target) =
+            ((&source, &prefix, source_name.as_str()), (&other, &other_prefix, target_name.as_str()));
         view! { <div class="form-actions">{link(source, target)}{link(target, source)}</div> }.boxed()
     }
 }

@@ -75,16 +75,19 @@ impl CompareResults {
     }
 }
 
-/// Builds the query from the form, or returns all field errors. To compare two revisions of one cluster, `target` is
+/// Builds the query from the form, or returns all field errors. To compare within one cluster, `target` is
 /// the source's ID.
 pub(super) fn query(
     source: &ClusterId,
     target: &str,
-    prefix: &str,
+    prefixes: (&str, &str),
     revisions: (&str, &str),
 ) -> Result<CompareQuery, Vec<FieldError>> {
     let mut errors = Vec::new();
-    let prefix = parse_prefix("prefix", prefix).map_err(|problem| errors.extend(problem.fields)).unwrap_or_default();
+    let mut parse =
+        |field, text| parse_prefix(field, text).map_err(|problem| errors.extend(problem.fields)).unwrap_or_default();
+    let (prefix, other_prefix) = (parse("prefix", prefixes.0), parse("other_prefix", prefixes.1));
+    let other_prefix = Some(other_prefix).filter(|other| !other.is_empty() && *other != prefix);
     let mut parse_field = |field: &str, text: &str| match parse_revision(text) {
         Ok(revision) => revision.map(JsonU64),
         Err(message) => {
@@ -94,14 +97,14 @@ pub(super) fn query(
     };
     let (revision, other_revision) = (parse_field("revision", revisions.0), parse_field("other_revision", revisions.1));
     let other = target.parse::<ClusterId>().ok().filter(|target| target != source);
-    if errors.is_empty() && other.is_none() && revision == other_revision {
-        let message = "Source and target are the same. Enter a different revision or select another cluster";
+    if errors.is_empty() && other.is_none() && other_prefix.is_none() && revision == other_revision {
+        let message = "Source and target are the same. Enter a different prefix or revision, or select another cluster";
         errors.push(FieldError { field: "other_revision".into(), message: message.into() });
     }
     if !errors.is_empty() {
         return Err(errors);
     }
-    Ok(CompareQuery { prefix, revision, other, other_revision, ..CompareQuery::default() })
+    Ok(CompareQuery { prefix, revision, other, other_prefix, other_revision, ..CompareQuery::default() })
 }
 
 /// Formats the size and revision of the key on each side where it exists.
@@ -135,14 +138,19 @@ mod tests {
             result.expect_err("invalid query").into_iter().map(|error| error.field).collect::<Vec<_>>()
         };
         let same_cluster = id(1).to_string();
-        assert_eq!(fields(query(&id(1), &same_cluster, "/a/", ("", ""))), ["other_revision"]);
-        assert_eq!(fields(query(&id(1), &same_cluster, "\\q", ("x", "-1"))), ["prefix", "revision", "other_revision"]);
-        let two_revisions = query(&id(1), &same_cluster, "/a/", ("", "7")).expect("two revisions");
+        assert_eq!(fields(query(&id(1), &same_cluster, ("/a/", "/a/"), ("", ""))), ["other_revision"]);
+        let two_prefixes = query(&id(1), &same_cluster, ("/a/", "/b/"), ("", "")).expect("two prefixes");
+        assert_eq!((two_prefixes.other, two_prefixes.other_prefix), (None, Some(Key::raw("/b/"))));
+        assert_eq!(
+            fields(query(&id(1), &same_cluster, ("\\q", ""), ("x", "-1"))),
+            ["prefix", "revision", "other_revision"]
+        );
+        let two_revisions = query(&id(1), &same_cluster, ("/a/", ""), ("", "7")).expect("two revisions");
         assert_eq!(
             (two_revisions.other, two_revisions.revision, two_revisions.other_revision),
             (None, None, Some(JsonU64(7)))
         );
-        let other = query(&id(1), &id(2).to_string(), "", ("", "")).expect("two clusters");
+        let other = query(&id(1), &id(2).to_string(), ("", ""), ("", "")).expect("two clusters");
         assert_eq!((other.other, other.prefix), (Some(id(2)), Key::default()));
     }
 
