@@ -39,7 +39,13 @@ test("an ambiguous file is imported only after the user selects its readings", a
   await readings.getByRole("button", { name: "Keep the backslashes" }).click();
   await expect(page.getByText("Format: .env (detected) · windows-1251 · Literal backslashes")).toBeVisible();
   await expect(page.getByText("/readings/Привет")).toBeVisible();
+  const literal = page.getByRole("checkbox", { name: "Literal backslashes" });
+  await expect(literal).toBeChecked();
   await shotsWideAndNarrow(page, "import-readings-selected");
+  await literal.uncheck();
+  await expect(readings).toContainText("Windows path");
+  await literal.check();
+  await expect(page.getByText("/readings/Привет")).toBeVisible();
 
   // The readings do not carry over to the next file.
   await page.getByRole("button", { name: "Choose another file" }).click();

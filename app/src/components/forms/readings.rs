@@ -30,6 +30,10 @@ impl Readings {
         }
     }
 
+    pub(crate) fn forget(self, parameter: &str) {
+        self.0.update(|selected| selected.retain(|reading| reading.parameter != parameter));
+    }
+
     /// Renders the error of an upload's file, as a question if the console offers readings.
     pub(crate) fn upload_view(self, task: RequestTask, on_change: Callback<()>) -> AnyView {
         let question = memo(move || {

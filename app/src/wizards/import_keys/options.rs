@@ -2,7 +2,7 @@
 
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{CheckBox, Readings, Select};
-use crate::data::BoxedView;
+use crate::data::{BoxedView, memo};
 use crate::wizards::option;
 use leptos::prelude::*;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportSwitch, ParseReport};
@@ -19,12 +19,34 @@ pub(super) struct OptionFields {
 
 impl OptionFields {
     pub(super) fn new() -> Self {
-        Self {
+        let fields = Self {
             format: RwSignal::new(String::new()),
             decode: RwSignal::new(String::new()),
             literal_backslashes: RwSignal::new(false),
             answers: Readings::new(),
-        }
+        };
+        fields.link_backslash_answer();
+        fields
+    }
+
+    /// The check box follows the answer to the question about backslashes, and clearing it withdraws that answer.
+    fn link_backslash_answer(self) {
+        let Some(literal) = ImportSwitch::LiteralBackslashes.reading(true) else { return };
+        let parameter = literal.parameter.clone();
+        let is_answer = move |answer: &Reading| answer.parameter == literal.parameter && answer.value == literal.value;
+        let is_answered = memo(move || self.answers.get().iter().any(&is_answer));
+
+        Effect::new(move |previous: Option<()>| {
+            let is_answered = is_answered.get();
+            if previous.is_some() && self.literal_backslashes.get_untracked() != is_answered {
+                self.literal_backslashes.set(is_answered);
+            }
+        });
+        Effect::new(move |_| {
+            if !self.literal_backslashes.get() && is_answered.get_untracked() {
+                self.answers.forget(&parameter);
+            }
+        });
     }
 
     pub(super) fn reset(self) {
@@ -45,7 +67,10 @@ impl OptionFields {
         // A field that is set takes precedence over an earlier answer.
         let mut answers = self.answers.get();
         answers.retain(|answer| options.iter().all(|option| option.parameter != answer.parameter));
-        Some([options, answers].concat())
+        options.extend(answers);
+        // The same options must compare equal, whether they come from a field or from an answer.
+        options.sort_by(|a, b| a.parameter.cmp(&b.parameter));
+        Some(options)
     }
 
     pub(super) fn view(self) -> AnyView {
