@@ -96,6 +96,10 @@ fn detect(head: &str, name: &str) -> Option<ImportFormat> {
         table
     } else if first.contains(": ") || first.ends_with(':') {
         Some(ImportFormat::Yaml)
+    } else if matches!(format_by_extension, Some(ImportFormat::Csv | ImportFormat::Tsv))
+        && (table::is_key_title(first) || lines.iter().all(|line| line.starts_with('/')))
+    {
+        format_by_extension
     } else if head.starts_with(first) && (looks_like_key_name(first) || path_then_value || is_hex(head)) {
         Some(ImportFormat::EtcdctlSimple)
     } else {

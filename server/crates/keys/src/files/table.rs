@@ -104,6 +104,10 @@ impl TableLayout {
     }
 }
 
+pub(super) fn is_key_title(line: &str) -> bool {
+    KEY_TITLES.iter().any(|title| line.eq_ignore_ascii_case(title))
+}
+
 pub(super) fn read(input: impl BufRead, head: &str, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let delimiters: &[u8] = if sink.report.format == ImportFormat::Tsv { b"\t" } else { &DELIMITERS };
     let mut layout = TableLayout::find(head, delimiters).unwrap_or_else(|| TableLayout::headerless(delimiters[0]));
@@ -170,7 +174,10 @@ pub(super) fn read(input: impl BufRead, head: &str, sink: &mut RecordSink<'_>) -
                 sink.warn(ParseWarningKind::Ignored, Some(line), "a repeated header was ignored.");
                 continue;
             }
-            None if index == 1 && row.len() > 1 && !row[0].starts_with(b"/") => {
+            None if index == 1 && row.len() == 1 => {
+                return Err(ImportError::at(line, "the row has only one column. Add a column with the values."));
+            }
+            None if index == 1 && !row[0].starts_with(b"/") => {
                 sink.ask(ImportSwitch::Header, Some(line), HEADER_CAUSE)?;
             }
             _ => {}

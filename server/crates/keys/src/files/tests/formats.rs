@@ -167,3 +167,11 @@ fn a_value_above_the_default_request_size_is_read_with_a_warning() {
     let value = "x".repeat(2 << 20);
     assert_reads(format!(r#"{{"value":"{value}","key":"/a"}}"#), AUTO, Ndjson, &[("/a", &value)], &[LargeValue]);
 }
+
+#[test]
+fn table_with_only_a_key_column_is_refused_for_its_missing_values() {
+    for file in ["key\n/a\n/b\n", "Key\r\n/a\r\n", "/a\n/b\n"] {
+        let message = read(file.as_bytes(), "keys.csv", AUTO, |_| Ok(())).expect_err("a refusal").to_string();
+        assert!(message.starts_with("Line 1: the row has only one column"), "{message}");
+    }
+}
