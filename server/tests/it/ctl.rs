@@ -198,7 +198,6 @@ async fn snapshot_save_writes_a_private_verified_file() {
 async fn snapshot_with_the_last_copy_of_a_folder_shows_its_hold_until_it_is_released() {
     let fixture = Fixture::new().await;
     let (ctl, client, timeout) = (&fixture.ctl, fixture.etcd.client(0), quorate_testkit::etcd::SETTLE_TIMEOUT);
-    quorate_testkit::etcd::link_etcd_binaries(&fixture.app.data_dir(), quorate_testkit::etcd::VERSION);
     client.canary_put(b"/apps/billing/url", b"db1", timeout).await.expect("written");
     let before = ctl.json(0, "snapshot save orders").await;
     client.canary_delete(b"/apps/billing/url", timeout).await.expect("deleted");

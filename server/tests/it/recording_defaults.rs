@@ -1,10 +1,17 @@
 //! Whether an adopted cluster gets a continuous backup.
 
 use crate::support::{Api, App, until};
+use quorate_domain::Role;
 use quorate_etcd::etcd_client::Permission;
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
+
+async fn console() -> (App, Api) {
+    let app = App::with_users().await;
+    let admin = app.api_as(Role::Admin, true).await;
+    (app, admin)
+}
 
 /// Adopts the cluster with `params`. Returns the notes of the plan, and the path of the continuous backup.
 async fn adopt(admin: &Api, etcd: &EtcdCluster, mut params: Value) -> (String, String) {
@@ -17,7 +24,7 @@ async fn adopt(admin: &Api, etcd: &EtcdCluster, mut params: Value) -> (String, S
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adopted_cluster_is_recorded_by_default() {
-    let ((app, admin), etcd) = tokio::join!(App::with_admin_api(), EtcdCluster::start(1));
+    let ((app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
     let (_, path) = adopt(&admin, &etcd, json!({})).await;
 
     until("recording has begun", async || admin.get(&path).await["windows"][0].is_object()).await;
@@ -34,7 +41,7 @@ async fn caller_can_decline_continuous_backup_or_ask_for_it_alone() {
         (json!({"daily_backup": false}), false),
         (json!({"daily_backup": false, "continuous_backup": true}), true),
     ] {
-        let (_app, admin) = App::with_admin_api().await;
+        let (_app, admin) = console().await;
         let (_, path) = adopt(&admin, &etcd, params.clone()).await;
         assert_eq!(admin.get(&path).await["enabled"], enabled, "{params}");
     }
@@ -42,7 +49,7 @@ async fn caller_can_decline_continuous_backup_or_ask_for_it_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn continuous_backup_is_only_offered_for_kubernetes() {
-    let ((_app, admin), etcd) = tokio::join!(App::with_admin_api(), EtcdCluster::start(1));
+    let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
     etcd.client(0).canary_put(b"/registry/namespaces/default", b"k8s", SETTLE_TIMEOUT).await.expect("written");
 
     let (notes, path) = adopt(&admin, &etcd, json!({})).await;
@@ -52,7 +59,7 @@ async fn continuous_backup_is_only_offered_for_kubernetes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn continuous_backup_is_only_offered_if_the_etcd_user_cannot_read_all_keys() {
-    let ((_app, admin), etcd) = tokio::join!(App::with_admin_api(), EtcdCluster::start(1));
+    let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
     let client = etcd.client(0);
     let add_user = client.call(SETTLE_TIMEOUT, async |etcd| {
         let mut auth = etcd.auth_client();

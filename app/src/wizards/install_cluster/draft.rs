@@ -127,7 +127,12 @@ mod tests {
         let params = draft().params().expect("valid");
         assert_eq!((params.name.as_str(), params.members.len()), ("demo", 3));
         let defaults = InstallParams::new("demo", params.members.clone());
-        let expected = InstallParams { version: Some(defaults.version()), scheme: Some(defaults.scheme()), ..defaults };
+        let expected = InstallParams {
+            version: Some(defaults.version()),
+            scheme: Some(defaults.scheme()),
+            continuous_backup: Some(defaults.continuous_backup()),
+            ..defaults
+        };
         assert_eq!(params, expected);
     }
 

@@ -33,6 +33,8 @@ async fn log_stays_within_its_size_limit_and_recording_continues() {
     // Half of the limit causes a new base snapshot, so that the older segments can go.
     fixture.pitr_put_large(1).await;
     let base = fixture.pitr_put_large(2).await;
+    // Snapshots with the same time have no order.
+    fixture.clock.advance(1000);
     fixture.pitr_run_maintenance().await;
     fixture.pitr_wait_for_counts().await;
     let last = fixture.pitr_put_large(3).await;
