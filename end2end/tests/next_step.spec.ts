@@ -179,7 +179,7 @@ test("a deleted application comes back with primary buttons, and later writes st
   await expect(banner(page).getByRole("button", { name: "This is a queue" })).toBeVisible();
   await shots(page, "banner-keys-deleted");
 
-  await press(page, "Recreate the keys…");
+  await press(page, "Restore deleted keys…");
   await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
   await press(page, "Undo changes");
   await expectOutcome(page.getByText("Done and verified"), 120_000);

@@ -120,7 +120,7 @@ pub(crate) fn fix_link(status: &FindingStatus) -> Option<(String, String)> {
         OperationKind::RepairCorruption if finding.fix_params.is_none() => "Choose the source",
         OperationKind::FinishRemoval => "Fence the host",
         OperationKind::RestoreInPlace => "Restore the snapshot",
-        OperationKind::UndoChanges => "Recreate the keys",
+        OperationKind::UndoChanges => "Restore deleted keys",
         kind => kind.label(),
     };
     Some((href, format!("{label}…")))

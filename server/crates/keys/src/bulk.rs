@@ -100,8 +100,7 @@ impl NdjsonPartWriter {
     }
 }
 
-/// Reads the current pairs for the keys of `records`. Uses one request, and therefore one revision, unless the response
-/// would be too large.
+/// Reads the current pairs for the keys of `records`, in smaller batches if the response would be too large.
 pub async fn read_existing(
     client: &MemberClient,
     records: &[KeyRecord],

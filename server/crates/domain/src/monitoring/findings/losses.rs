@@ -89,7 +89,7 @@ fn with_backups(
             finding.add_sentence("A point-in-time restore on the Backups tab also brings back later writes.");
         }
     } else if is_deletion {
-        finding.advise("The console has no backup from before. Recreate the keys before etcd compacts its history.");
+        finding.advise("The console has no backup from before. Restore the keys before etcd compacts its history.");
     } else {
         finding.advise("The console has no snapshot from before. Upload one, or import the keys.");
     }
