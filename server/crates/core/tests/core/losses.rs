@@ -200,6 +200,28 @@ async fn each_loss_keeps_its_snapshot_and_is_accepted_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn fix_brings_an_application_back_from_the_snapshot_and_keeps_later_writes() {
+    let fixture = Fixture::with_data(1, 0).await;
+    for application in ["/apps/auth/", "/apps/billing/", "/apps/shop/"] {
+        fixture.put_many(application, 30, PutLease::None).await;
+    }
+    fixture.take_snapshot().await;
+    fixture.let_keys_last().await;
+
+    fixture.delete_prefix("/apps/billing/").await;
+    fixture.put("/apps/shop/1", "later").await;
+    fixture.compact(fixture.revision().await).await;
+    let (finding, actor) = (fixture.wait_for_loss(Code::KeysDeleted).await, Actor::cli());
+    assert_eq!(finding.severity, Severity::Warning);
+
+    let plan = fixture.plan(&actor, "undo_changes", finding.fix_params.unwrap()).await.unwrap();
+    fixture.start(&actor, &plan, "").await.unwrap();
+    until(SETTLE_TIMEOUT, "the undo ends the loss", async || fixture.losses().await.is_empty()).await;
+    assert_eq!(fixture.value("/apps/billing/29").await.as_deref(), Some("1"));
+    assert_eq!(fixture.value("/apps/shop/1").await.as_deref(), Some("later"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn patroni_cluster_without_a_leader_is_reported_unless_it_is_paused() {
     let fixture = Fixture::with_data(1, 0).await;
     let client = fixture.etcd.client(0);
