@@ -103,6 +103,7 @@ impl AuthBuckets {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let enabled = self.settings.get(ENABLED_KEY).is_some_and(|value| value[..] == [1]);
         let (mut auth, mut root_password_hashes) = (EtcdAuth { enabled, ..EtcdAuth::default() }, BTreeMap::new());
+        let mut password_hashes = BTreeMap::new();
 
         for (name, value) in &self.users {
             let User { password_hash, roles, .. } = User::decode(&**value)?;
@@ -110,6 +111,7 @@ impl AuthBuckets {
             if user.is_root() {
                 root_password_hashes.insert(text(name), text(&password_hash));
             }
+            password_hashes.insert(text(name), password_hash);
             auth.users.push(user);
         }
 
@@ -117,7 +119,7 @@ impl AuthBuckets {
             let permissions = Role::decode(&**value)?.permissions.iter().map(Permission::to_domain).collect();
             auth.roles.push(EtcdRole { name: text(name), permissions });
         }
-        Ok(SnapshotAuth { auth, root_password_hashes })
+        Ok(SnapshotAuth { auth, root_password_hashes, password_hashes })
     }
 }
 

@@ -67,6 +67,21 @@ async fn soak_restore_with_the_snapshots_users_and_revert_bring_back_every_passw
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_revert_notices_a_password_that_was_changed_outside_the_console() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+    set_password(&cluster, "app", "first").await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    let checks = async || cluster.plan("return_from_restore", cluster.params()).await["checks"].to_string();
+    assert!(!checks().await.contains("earlier_users"));
+
+    let etcdctl = format!("etcdctl --endpoints=http://{}:2379 --user=app:first", cluster.host(0).address);
+    cluster.exec(0, &format!("echo second | {etcdctl} user passwd app --interactive=false")).await;
+    assert_contains_all(&checks().await, &["earlier_users", "goes back: app."]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_keeps_the_current_users_and_authentication_unless_asked() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.assert_console_can_write("/kept").await;

@@ -11,6 +11,18 @@ pub struct SnapshotAuth {
     pub auth: EtcdAuth,
     /// The bcrypt hashes of the users with the role `root`, which show whether the console's login would work.
     pub root_password_hashes: BTreeMap<String, String>,
+    /// The hashes of all users. They are never stored, so only a database that has just been read has them.
+    #[serde(skip)]
+    pub password_hashes: BTreeMap<String, Vec<u8>>,
+}
+
+impl SnapshotAuth {
+    /// The users whose password is known to have been set between the two states.
+    pub fn changed_passwords<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a String> {
+        let differs =
+            |name: &String, hash: &Vec<u8>| other.password_hashes.get(name).is_some_and(|other| other != hash);
+        self.password_hashes.iter().filter(move |(name, hash)| differs(name, hash)).map(|(name, _)| name)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,6 +18,7 @@ use quorate_domain::etcd::restored_auth::{AuthChoice, AuthState, SnapshotAuth, r
 use quorate_domain::operations::acceptance::{EARLIER_USERS, OPEN_ACCESS};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{Access, stored_auth};
+use std::collections::BTreeSet;
 
 const UNKNOWN_USERS_WARNING: &str = "The users in the restored data could not be read. Users and passwords go back \
     with the data.";
@@ -107,6 +108,7 @@ impl RestoredAuth {
         accepts_disabling: bool,
     ) -> Result<Self, PlanError> {
         let current = Box::pin(CurrentAuth::read(planner, record, Some(live), member_hosts)).await?;
+        let current = Box::pin(current.with_password_hashes(planner, member_hosts)).await;
         let enabled = stored.as_ref().map(|stored| stored.auth.enabled);
 
         let mut planned = Self::compare(planner, record, &current, stored.as_ref(), snapshot, false).await;
@@ -140,7 +142,10 @@ impl RestoredAuth {
 
         let taken_at = snapshot.and_then(Snapshot::taken_at);
         let changes = current.password_changes.iter().filter(|(_, at)| taken_at.is_some_and(|taken| **at > taken));
-        let changed: Vec<&str> = changes.map(|(name, _)| name.as_str()).filter(|name| Some(*name) != user).collect();
+        let both = current.users.as_ref().zip(restored);
+        let other_hashes = both.into_iter().flat_map(|((_, current), restored)| current.changed_passwords(restored));
+        let changed: BTreeSet<&str> = changes.map(|(name, _)| name).chain(other_hashes).map(String::as_str).collect();
+        let changed: Vec<&str> = changed.into_iter().filter(|name| Some(*name) != user).collect();
         let warnings = match restored {
             Some(restored) => restore_warnings(current.was_enabled, current.auth(), &restored.auth, &changed),
             None => vec![UNKNOWN_USERS_WARNING.to_owned()],

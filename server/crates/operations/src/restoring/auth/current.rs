@@ -47,6 +47,16 @@ impl CurrentAuth {
         Ok(Self { users, was_enabled, accepts_console, password_changes: history.password_changes })
     }
 
+    /// etcd's API returns no hashes.
+    pub async fn with_password_hashes(mut self, planner: &Planner, member_hosts: &[MemberHost]) -> Self {
+        if let Some((_, users)) = self.users.as_mut().filter(|(_, users)| users.auth.enabled)
+            && let Some((_, stored)) = read_from_hosts(planner, member_hosts).await
+        {
+            users.password_hashes = stored.password_hashes;
+        }
+        self
+    }
+
     pub fn auth(&self) -> Option<&EtcdAuth> {
         self.users.as_ref().map(|(_, users)| &users.auth)
     }
