@@ -84,6 +84,12 @@ pub(crate) struct InspectedMember {
 }
 
 impl InspectedMember {
+    /// `None` unless the member runs and its files were read.
+    pub(crate) fn pending_settings(&self) -> Option<config::PendingSettings> {
+        let inspection = &self.diagnosis.input.as_ref()?.inspection;
+        Some(pending_settings(inspection.running.as_ref()?, inspection.next.as_ref().ok()?))
+    }
+
     async fn may_span_two_processes(&self) -> bool {
         let Some(InspectedHost { connection: Some(connection), facts, .. }) = &self.host else { return false };
         let depends_on_process =

@@ -64,11 +64,15 @@ async fn soak_rollback_of_settings_puts_the_old_value_into_effect() {
     ctl_client(&cluster.env).json(0, &format!("operation rollback {operation} --yes")).await;
     assert_eq!(running_quotas().await, before);
 
-    // A member whose file already has the value is not restarted.
+    // Another tool has written the value without a restart.
     cluster.exec(leader, "rm /run/systemd/system/etcd.service.d/refuse.conf; systemctl daemon-reload").await;
     cluster
         .exec(leader, "sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: 4294967296/' /etc/etcd/etcd.conf")
         .await;
-    let detail = app.wait_and_assert_state(&app.start_operation("edit_settings", params).await, "done").await;
-    assert_contains_all(&text(&detail["summary"]["reason"]), &["another value of quota-backend-bytes"]);
+    cluster.run("edit_settings", params).await;
+    assert_eq!(
+        running_quotas().await,
+        ["etcd_server_quota_backend_bytes 4.294967296e+09
+"; 3]
+    );
 }

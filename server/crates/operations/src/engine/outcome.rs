@@ -5,7 +5,6 @@ use super::lanes::StepError;
 use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::plan::Plan;
 use quorate_domain::ClusterId;
-use quorate_domain::monitoring::diagnosis::pending_settings;
 use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::outcome::{Expectation, Shortfall};
 use quorate_domain::redaction::redact_message;
@@ -79,8 +78,7 @@ fn with_cause(shortfall: &Shortfall, inspected: &[InspectedMember]) -> String {
 
 /// Names the `changed` settings whose running value is not the one in the member's files.
 fn outdated_settings(member: &InspectedMember, changed: &[&str]) -> Option<String> {
-    let inspection = &member.diagnosis.input.as_ref()?.inspection;
-    let mut names = pending_settings(inspection.running.as_ref()?, inspection.next.as_ref().ok()?).names;
+    let mut names = member.pending_settings()?.names;
     names.retain(|name| changed.contains(&name.as_str()));
     (!names.is_empty())
         .then(|| format!("{} runs with another value of {} until it restarts", member.record.name, names.join(", ")))

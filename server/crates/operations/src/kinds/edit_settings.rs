@@ -3,6 +3,7 @@
 
 use crate::config::{FileRole, MemberConfig, SettingChange};
 use crate::context::Planner;
+use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::effect::{ClusterUpdate, SpaceCall, StartChange};
 use crate::error::PlanError;
 use crate::membership::{self, PlanningContext};
@@ -33,12 +34,23 @@ pub(super) async fn plan(planner: &Planner, mut params: SettingsParams) -> Resul
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    let context = PlanningContext::inspect(planner, &params.cluster).await?;
+    let (record, symptoms) = (membership::load_record(planner, &params.cluster).await?, Symptoms::default());
+    let (context, inspected) =
+        tokio::join!(PlanningContext::inspect(planner, &params.cluster), planner.inspect_members(&record, &symptoms));
     super::ensure_token(planner, &mut params.token)?;
-    build_plan(&context, &params)
+
+    let changes = params.settings.changes();
+    let may_run_old_value = |member: &&InspectedMember| {
+        let pending = member.pending_settings().unwrap_or_default();
+        pending.incomplete || changes.iter().any(|(name, _)| pending.names.iter().any(|pending| pending == name))
+    };
+    let outdated: Vec<_> =
+        inspected.iter().filter(may_run_old_value).map(|member| member.record.name.clone()).collect();
+    build_plan(&context?, &params, &outdated)
 }
 
-fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan, PlanError> {
+/// The `outdated` members restart even if their files already have the settings.
+fn build_plan(context: &PlanningContext, params: &SettingsParams, outdated: &[String]) -> Result<Plan, PlanError> {
     let errors = params.settings.check_flags(context.version());
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
@@ -67,7 +79,9 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
         let name = ("restart", format!("Write the settings and restart {}", member.name()));
         let step = membership::settings_actions(member, &member_changes, &params.token).and_then(|files| {
             files
-                .map(|(_, files)| membership::write_and_restart_step(context, member, files, name, &params.token))
+                .map(|(_, files)| files)
+                .or_else(|| outdated.contains(&member.name()).then(ReversibleActions::default))
+                .map(|files| membership::write_and_restart_step(context, member, files, name, &params.token))
                 .transpose()
         });
         match step {
@@ -180,7 +194,7 @@ pub(crate) mod tests {
             accept_low_quota: false,
             token: "20261125-ab12cd34".into(),
         };
-        build_plan(context, &params).expect("a plan")
+        build_plan(context, &params, &[]).expect("a plan")
     }
 
     #[test]
@@ -203,9 +217,9 @@ pub(crate) mod tests {
             accept_low_quota: false,
             token: "20261125-ab12cd34".into(),
         };
-        assert!(build_plan(&context, &params).expect("a plan").can_start());
+        assert!(build_plan(&context, &params, &[]).expect("a plan").can_start());
         sample::append(&mut context.members[1], "heartbeat-interval: 500\n");
-        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else {
+        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params, &[]) else {
             panic!("expected a validation error")
         };
         let actual = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
@@ -248,6 +262,7 @@ pub(crate) mod tests {
                     accept_low_quota: false,
                     token: "tok".into(),
                 },
+                &[],
             )
         };
         let steps = plan("grpc-keepalive-timeout", "30s").expect("a plan").steps;
@@ -273,7 +288,7 @@ pub(crate) mod tests {
             let settings = ClusterSettings { flags, ..ClusterSettings::default() };
             let params =
                 SettingsParams { cluster: context.record.id.clone(), settings, accept_low_quota, token: "tok".into() };
-            let checks = build_plan(&context, &params).expect("a plan").checks;
+            let checks = build_plan(&context, &params, &[]).expect("a plan").checks;
             checks.iter().find(|check| check.name == LOW_QUOTA.check).map(|check| check.verdict)
         };
         assert_eq!(verdict("4294967296", false), None);
