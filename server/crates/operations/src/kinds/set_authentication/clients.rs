@@ -47,7 +47,7 @@ impl DetectedClients {
             );
             let advice =
                 "Use TLS, and create a user with the role root that is named like the certificate's Common Name";
-            let has_user = uses_tls && !auth.writers(&Key::raw(KUBERNETES_PREFIX)).is_empty();
+            let has_user = uses_tls && auth.writers(&Key::raw(KUBERNETES_PREFIX)).iter().any(|user| *user != ROOT);
             Check::new("kubernetes", "", if has_user { Verdict::Warn } else { Verdict::Fail }, message, advice)
         }));
         checks
