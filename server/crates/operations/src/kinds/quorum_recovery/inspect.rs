@@ -202,6 +202,13 @@ pub(super) async fn inspect_survivors(
 /// The last stored sample can be a minute older than the last response of a lost member.
 async fn observed_revisions(planner: &Planner, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, PlanError> {
     let mut samples = planner.clusters.revision_samples(cluster).await?;
+    // A revert goes back to lower revisions.
+    if let Some(revert) =
+        planner.clusters.restore_history(cluster).await?.0.pop().filter(|last| last.reverted.is_some())
+    {
+        samples.retain(|(at, _)| *at > revert.ended_at);
+    }
+
     let members = planner.clusters.last_known_members(cluster);
     let excluded = planner.clusters.excluded_revisions(cluster).await?.into_iter().map(|seen| (seen.at, seen.revision));
     let polled = members.iter().filter_map(|member| member.last_revision()).chain(excluded);
