@@ -6,6 +6,7 @@ use super::print::{self, Format};
 use super::{names, operation};
 use clap::Args;
 use quorate_domain::keys::PlanDifferences;
+use quorate_domain::operations::acceptance::ACCEPT;
 use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanView, StartOutcome, Verdict};
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 use serde_json::{Value, json};
@@ -74,7 +75,11 @@ impl ChangeArgs {
         mut params: Value,
     ) -> Result<Option<OperationSummary>, Failure> {
         for (name, value) in &self.set {
-            params[name.as_str()] = value.clone();
+            match (&mut params[name.as_str()], value) {
+                (Value::Array(accepted), Value::String(_)) if name == ACCEPT => accepted.push(value.clone()),
+                (parameter, Value::String(_)) if name == ACCEPT => *parameter = json!([value]),
+                (parameter, _) => *parameter = value.clone(),
+            }
         }
         names::resolve(client, kind, &mut params).await?;
         print::stderr("Creating the plan...");
