@@ -72,7 +72,8 @@ impl Expectation<'_> {
         }
 
         let status = member.status.as_ref()?;
-        let keeps_data = kind.replaces() != Replaces::Data && kind != OperationKind::RepairCorruption;
+        let keeps_data =
+            self.is_rollback || (kind.replaces() != Replaces::Data && kind != OperationKind::RepairCorruption);
         if let Some(had) =
             before.and_then(|before| before.revision).filter(|had| keeps_data && had.0 > status.revision.0)
         {
@@ -152,6 +153,7 @@ mod tests {
         assert_eq!(shortfalls(("move_data", json!({})), false, &before, &now), [(message, true)]);
         assert_eq!(shortfalls(("move_data", json!({})), false, &now, &before), []);
         assert_eq!(shortfalls(("return_from_restore", json!({})), false, &before, &now), []);
+        assert_eq!(shortfalls(("return_from_restore", json!({})), true, &before, &now).len(), 1);
     }
 
     #[test]
