@@ -3,7 +3,7 @@
 
 use crate::client::MemberClient;
 use crate::error::EtcdError;
-use crate::kv::{Range, RangeEnd};
+use crate::kv::{GuardedTxn, PutLease, Range, RangeEnd, Write};
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -123,6 +123,36 @@ impl MemberClient {
     pub async fn is_patroni_paused(&self, prefix: &str, deadline: Duration) -> Result<bool, EtcdError> {
         let config = self.range(&Range::single(format!("{prefix}config")), deadline).await?.pairs.pop();
         Ok(config.is_some_and(|config| PatroniConfig::parse(&config.value).paused))
+    }
+
+    /// Deletes the key of any leader other than `leader`, which the running primary then acquires, and sets the pause.
+    /// Returns the number of changed keys. The writes have no guard, so no client may be connected.
+    pub async fn keep_patroni_state(
+        &self,
+        prefix: &str,
+        leader: Option<&str>,
+        paused: bool,
+        deadline: Duration,
+    ) -> Result<usize, EtcdError> {
+        let mut writes = Vec::new();
+        let restored = self.range(&Range::single(format!("{prefix}leader")), deadline).await?.pairs.pop();
+        let other = restored.filter(|restored| leader.is_some_and(|leader| restored.value != leader.as_bytes()));
+        writes.extend(other.map(|other| Write::Delete { key: other.key }));
+
+        if let Some(config) = self.range(&Range::single(format!("{prefix}config")), deadline).await?.pairs.pop()
+            && paused
+            && let Ok(Value::Object(mut settings)) = serde_json::from_slice(&config.value)
+            && settings.insert("pause".into(), true.into()) != Some(true.into())
+        {
+            let value = Value::Object(settings).to_string().into_bytes();
+            writes.push(Write::Put { key: config.key, value, lease: PutLease::None });
+        }
+
+        let count = writes.len();
+        if count > 0 {
+            self.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, deadline).await?;
+        }
+        Ok(count)
     }
 
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {

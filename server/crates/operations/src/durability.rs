@@ -78,6 +78,7 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         | Effect::Guard { .. }
         | Effect::Wait { .. }
         | Effect::Canary { .. }
+        | Effect::KeepPatroniState { .. }
         | Effect::ClearAlarms { .. }
         | Effect::Member { .. }
         | Effect::Keys { .. }

@@ -226,6 +226,11 @@ pub enum Effect {
         cluster: ClusterTarget,
         key: String,
     },
+    /// Adjusts Patroni's keys in restored data that serves no clients yet.
+    KeepPatroniState {
+        cluster: ClusterTarget,
+        scopes: Vec<PatroniState>,
+    },
     /// Disarms the alarms contained in restored data. A database near its quota is compacted and defragmented first.
     ClearAlarms {
         /// The cluster, which serves no clients yet.
@@ -437,6 +442,14 @@ pub enum Condition {
         #[serde(default, skip_serializing_if = "StartChange::is_empty")]
         change: StartChange,
     },
+}
+
+/// A Patroni cluster at planning time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PatroniState {
+    pub prefix: String,
+    pub leader: Option<String>,
+    pub paused: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,6 +30,7 @@ mod lane;
 mod line_buffer;
 mod member_calls;
 mod outage;
+mod patroni_calls;
 mod pki_calls;
 mod program;
 mod raft_snapshot;
@@ -196,6 +197,7 @@ impl StepExecutor {
                 Ok(())
             }
             Effect::Canary { cluster, key } => self.run_canary(location, cluster, key).await,
+            Effect::KeepPatroniState { cluster, scopes } => self.keep_patroni_state(location, cluster, scopes).await,
             Effect::ClearAlarms { cluster, quota, corrupt } => {
                 self.clear_alarms(location, cluster, quota.0, *corrupt).await
             }

@@ -187,6 +187,7 @@ pub(crate) fn clusters_queried_by_lane(lane: &Lane) -> impl Iterator<Item = &Clu
     let from_effects = lane.actions.iter().filter_map(|action| match &action.effect {
         Effect::Member { cluster, .. }
         | Effect::Canary { cluster, .. }
+        | Effect::KeepPatroniState { cluster, .. }
         | Effect::SaveMembers { cluster }
         | Effect::Downgrade { cluster, .. }
         | Effect::ClearAlarms { cluster, .. }

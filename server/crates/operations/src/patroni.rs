@@ -3,6 +3,7 @@
 
 pub(crate) mod hosts;
 mod removal;
+pub(crate) mod restore;
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
@@ -94,6 +95,10 @@ impl Planner {
             let message = "Patroni reaches etcd through the gRPC gateway, and demotes its primary without it";
             plan.checks
                 .extend(scopes.iter().map(|scope| NO_GATEWAY.failure(scope.name(), message, "Keep the gateway on")));
+        }
+
+        if kind == OperationKind::RestoreInPlace {
+            restore::keep_state(scopes, plan);
         }
 
         // A cluster without quorum can still list a leader key, but Patroni has already noticed that outage.

@@ -92,6 +92,9 @@ fn effect_view(action: &Action, lane: &Lane, forward: bool) -> EffectView {
                 cluster.members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ")
             ),
         },
+        Effect::KeepPatroniState { scopes, .. } => EffectView::Etcd {
+            call: scopes.iter().map(crate::effect::PatroniState::describe).collect::<Vec<_>>().join("; "),
+        },
         Effect::ClearAlarms { corrupt, .. } => EffectView::Etcd {
             call: format!(
                 "alarm disarm  # {}; compact and defrag first if the database is near its quota",

@@ -230,6 +230,12 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
             condition_script(login, condition)
         ),
         Effect::Canary { cluster, key } => canary_script(login, cluster, key),
+        Effect::KeepPatroniState { scopes, .. } => {
+            let notice = |scope: &crate::effect::PatroniState| {
+                format!("echo {} >&2", quote(&format!("Before you open the cluster: {}", scope.describe())))
+            };
+            scopes.iter().map(notice).collect::<Vec<_>>().join("\n")
+        }
         Effect::ClearAlarms { cluster, quota, corrupt } => alarms::clear(logins, login, cluster, quota.0, *corrupt),
         Effect::Member { cluster, call, deadline_seconds } => members::call(login, cluster, call, *deadline_seconds),
         Effect::Keys { cluster, call } => manual_keys_notice(cluster, call),

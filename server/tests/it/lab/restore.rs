@@ -127,3 +127,19 @@ async fn soak_plans_that_would_break_patroni_or_kubernetes_need_an_acceptance() 
     cluster.run_and_proceed("restore_in_place", restore).await;
     assert_eq!(cluster.exec(0, "etcdctl get /registry/a").await, "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_restore_keeps_the_pause_of_patroni_and_no_earlier_leader() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    let state = |config: &str, leader: &str| {
+        format!("etcdctl put /service/pg/config '{config}'; etcdctl put /service/pg/leader {leader}")
+    };
+    cluster.exec(0, &format!("etcdctl put /service/pg/initialize 1; {}", state(r#"{"ttl":40}"#, "db1"))).await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    cluster.exec(0, &state(r#"{"pause":true}"#, "db2")).await;
+
+    cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
+    let config = cluster.exec(0, "etcdctl get --print-value-only /service/pg/config").await;
+    assert_eq!(serde_json::from_str::<Value>(&config).unwrap(), json!({"ttl": 40, "pause": true}));
+    assert_eq!(cluster.exec(0, "etcdctl get /service/pg/leader").await, "");
+}

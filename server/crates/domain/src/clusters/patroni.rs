@@ -183,7 +183,8 @@ pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<Stri
 /// Returns the warning to show before members with TLS restart. While such a member stops, its JSON gateway briefly
 /// answers with the gRPC code `Unknown`. Patroni retries only `Unavailable` (patroni/patroni#3118).
 pub fn tls_restart_warning(scopes: &[PatroniScope]) -> Option<String> {
-    let commands: Vec<String> = scopes.iter().map(|scope| scope.command("pause")).collect();
+    let commands: Vec<String> =
+        scopes.iter().filter(|scope| !scope.paused).map(|scope| scope.command("pause")).collect();
     (!commands.is_empty()).then(|| {
         format!(
             "In rare cases, Patroni demotes its primary when an etcd member with TLS stops. To prevent this, run {} \
