@@ -208,7 +208,7 @@ async fn snapshot_with_the_last_copy_of_a_folder_shows_its_hold_until_it_is_rele
     until("the first snapshot is held", is_held).await;
     let release = format!("snapshot release {}", before["name"].expect_str());
     assert_eq!(ctl.json(0, &release).await["hold"], Value::Null);
-    assert_contains_all(&ctl.run(1, &release).await.1, &["no retention hold"]);
+    assert_contains_all(&ctl.run(3, &release).await.1, &["no retention hold"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
