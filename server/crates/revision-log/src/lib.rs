@@ -5,6 +5,7 @@
 mod build;
 mod changes;
 mod history;
+mod key_events;
 mod key_table;
 mod segment;
 mod spool;
@@ -13,6 +14,7 @@ mod tests;
 
 pub use changes::{ChangedKey, ChangedKeys};
 pub use history::History;
+pub use key_events::{KeyEvent, key_events};
 pub use segment::{Event, KeyValue, Revision, Segment};
 
 use std::io;

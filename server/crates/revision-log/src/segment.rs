@@ -120,18 +120,8 @@ impl Segment {
 
     /// Like [`Self::from_file`], but the events share the memory of `file`.
     pub(crate) fn from_bytes(file: &Bytes) -> io::Result<Self> {
-        let Some((version, rest)) = file.strip_prefix(MAGIC).and_then(|rest| rest.split_first()) else {
-            return Err(invalid("the file is not a log segment"));
-        };
-        if *version != FORMAT_VERSION {
-            return Err(invalid(format!("segment format version {version} is not supported; upgrade the console")));
-        }
-        let (body, checksum) =
-            rest.split_last_chunk::<CHECKSUM_BYTES>().ok_or_else(|| invalid("the file is truncated"))?;
-        if Sha256::digest(&file[..file.len() - CHECKSUM_BYTES])[..] != checksum[..] {
-            return Err(invalid("the checksum does not match"));
-        }
-        let segment = Self::decode(file.slice_ref(body)).map_err(|error| invalid(error.to_string()))?;
+        let segment =
+            Self::decode(file.slice_ref(verified_message(file)?)).map_err(|error| invalid(error.to_string()))?;
         let consecutive =
             segment.revisions.windows(2).all(|pair| pair[1].number.checked_sub(pair[0].number) == Some(1));
         if segment.revisions.is_empty() || !consecutive {
@@ -139,4 +129,19 @@ impl Segment {
         }
         Ok(segment)
     }
+}
+
+/// Checks the format and the checksum of a file, and returns its encoded [`Segment`].
+pub(crate) fn verified_message(file: &[u8]) -> io::Result<&[u8]> {
+    let Some((version, rest)) = file.strip_prefix(MAGIC).and_then(|rest| rest.split_first()) else {
+        return Err(invalid("the file is not a log segment"));
+    };
+    if *version != FORMAT_VERSION {
+        return Err(invalid(format!("segment format version {version} is not supported; upgrade the console")));
+    }
+    let (body, checksum) = rest.split_last_chunk::<CHECKSUM_BYTES>().ok_or_else(|| invalid("the file is truncated"))?;
+    if Sha256::digest(&file[..file.len() - CHECKSUM_BYTES])[..] != checksum[..] {
+        return Err(invalid("the checksum does not match"));
+    }
+    Ok(body)
 }

@@ -1,6 +1,6 @@
 use crate::build::Lease;
 use crate::history::row_key;
-use crate::{Event, History, KeyValue, Revision, Segment, decode};
+use crate::{Event, History, KeyValue, Revision, Segment, decode, key_events};
 use quorate_bolt::{Reader, Writer};
 use quorate_domain::backups::continuous::KeySelection;
 use sha2::{Digest, Sha256};
@@ -219,4 +219,27 @@ fn deleted_key_has_its_last_value_and_an_earlier_state_has_only_its_live_keys() 
     assert_eq!(missing(KeySelection::LastValues, (3, 5)), ["/a/1=v4", "/a/2=v3"]);
     assert_eq!(missing(KeySelection::Earlier, (5, 99)), ["/a/1=v4", "/a/2=v3", "/b/1=v3"]);
     assert_eq!(missing(KeySelection::Earlier, (7, 99)), ["/b/1=v6"]);
+}
+
+#[test]
+fn key_is_found_in_a_segment_and_in_a_snapshot() {
+    let mut segment = segment(2, 7);
+    // A value that contains the encoded name of another key.
+    let decoy = KeyValue { key: b"/c".to_vec(), value: b"\x0a\x04/a/1".to_vec(), ..KeyValue::default() };
+    segment.revisions[5].events.push(Event::put(&decoy));
+    let mut file = segment.to_file();
+    let changes = |key: &str| -> Vec<(u64, bool)> {
+        let events = key_events(&file, TIMELINE, key.as_bytes()).unwrap();
+        events.iter().map(|event| (event.revision, event.row.is_some())).collect()
+    };
+    assert_eq!(changes("/a/1"), [(2, true), (4, true), (5, false)]);
+    assert_eq!(changes("/b/1"), [(3, true), (6, true)], "the last event of a revision counts");
+    assert_eq!(changes("/a"), []);
+    assert!(key_events(&file, "tl-b", b"/a/1").is_err());
+    file[20] ^= 1;
+    assert!(key_events(&file, TIMELINE, b"/a").is_err());
+
+    let mut history = history_from_snapshot(7, &[]).unwrap();
+    let values = [3, 4, 5].map(|revision| history.key_at(b"/a/1", revision).unwrap().map(|row| row.value));
+    assert_eq!(values, [Some(b"v2".to_vec()), Some(b"v4".to_vec()), None]);
 }
