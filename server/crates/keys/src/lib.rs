@@ -17,6 +17,7 @@ mod merge;
 pub mod pager;
 mod reader;
 pub mod revert;
+mod summary;
 mod usage;
 mod visible;
 
@@ -29,5 +30,6 @@ pub use maintainer::{IndexMaintainer, IndexSource};
 pub use matcher::Matcher;
 pub use merge::merge;
 pub use reader::RangeReader;
+pub use summary::change_summary;
 pub use usage::prefix_usage;
 pub use visible::{KeyRange, VisibleKeys};
