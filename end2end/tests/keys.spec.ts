@@ -168,11 +168,9 @@ test("a deletion is undone, a version restored, changes are watched, and a key i
     const history = detail(page).getByRole("table", { name: "History" });
     await expect(history.getByRole("cell", { name: "deleted" })).toBeVisible();
     await shots(page, "keys-history");
-    const rowsOfFirstValue = history.getByRole("row", { name: /\bone\b/ });
-    await expect(rowsOfFirstValue).toHaveCount(1);
-    await rowsOfFirstValue.getByRole("button", { name: "Restore…" }).click();
+    await history.getByRole("row", { name: /created one\b/ }).getByRole("button", { name: "Restore…" }).click();
     await page.getByRole("dialog", { name: "Restore the value from rev" }).getByRole("button", { name: "Restore" }).click();
-    await expect(rowsOfFirstValue).toHaveCount(2);
+    await expect(history.getByRole("cell", { name: "two → one" })).toBeVisible();
 
     await detail(page).getByRole("button", { name: "Watch" }).click();
     await expect(detail(page).getByRole("status").filter({ hasText: "Watching" })).toBeVisible();
@@ -250,7 +248,7 @@ test("a key that somebody else deletes while it is open says so and is made agai
     await detail(page).getByRole("button", { name: "History" }).click();
     await expect(detail(page).getByText("This key was deleted")).toBeVisible();
     const history = detail(page).getByRole("table", { name: "History" });
-    await history.getByRole("row", { name: /two/ }).getByRole("button", { name: "Restore…" }).click();
+    await history.getByRole("row", { name: /one → two/ }).getByRole("button", { name: "Restore…" }).click();
     await page.getByRole("dialog", { name: "Restore the value from rev" }).getByRole("button", { name: "Restore" }).click();
     await expect(detail(page).getByText("This key was deleted")).toHaveCount(0);
     expect(etcdctl(cluster, "get --print-value-only /gone/a")).toContain("two");
@@ -286,7 +284,7 @@ test("a packed value is edited as it is stored, and a masked one is revealed whe
     await expect(history.getByRole("row")).toHaveCount(3);
     await expect(history.getByText("one")).toHaveCount(0);
     await detail(page).getByRole("button", { name: "Reveal" }).click();
-    await history.getByRole("row", { name: /\bone\b/ }).getByRole("button", { name: "Compare" }).click();
+    await history.getByRole("row", { name: /created one\b/ }).getByRole("button", { name: "Compare" }).click();
     const comparison = detail(page).getByRole("region", { name: "Comparison" });
     for (const line of ["− one", "+ two"]) await expect(comparison).toContainText(line);
 

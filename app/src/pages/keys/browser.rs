@@ -79,6 +79,8 @@ pub(crate) struct KeyBrowser {
     /// The navigation that awaits confirmation because of unsaved changes.
     pub(crate) pending_navigation: RwSignal<Option<NavigationTarget>>,
     pub(crate) last_change: RwSignal<Option<LastChange>>,
+    /// The key whose History tab opens once the key is selected.
+    pub(crate) history_request: RwSignal<Option<Key>>,
     /// Counts the edits made on this page. Views of the selected key reload when it changes.
     pub(crate) edit_count: RwSignal<u32>,
     pub(crate) permissions: KeyPermissions,
@@ -127,6 +129,7 @@ impl KeyBrowser {
             unsaved: RwSignal::new(false),
             pending_navigation: RwSignal::new(None),
             last_change: RwSignal::new(None),
+            history_request: RwSignal::new(None),
             edit_count: RwSignal::new(0),
             permissions,
         };

@@ -57,6 +57,12 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
         browser.unsaved.set(selected.draft.with(|draft| draft.as_ref().is_some_and(ValueDraft::is_modified)))
     });
     let tab = selected.tab;
+    Effect::new(move |_| {
+        if browser.history_request.get().is_some_and(|key| selected.key.try_get_value() == Some(key)) {
+            browser.history_request.set(None);
+            tab.set(KeyTab::History);
+        }
+    });
     let body = move || match tab.get() {
         _ if !readable => no_read_permission_note(selected),
         KeyTab::Value => value_tab(selected),

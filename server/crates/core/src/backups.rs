@@ -13,6 +13,8 @@ pub mod snapshots;
 pub mod storage;
 pub(crate) mod temporary_etcd;
 
+pub(crate) use continuous::{KeyLogSearch, RecordedTimeline};
+
 use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::clusters::Clusters;

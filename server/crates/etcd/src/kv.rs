@@ -126,6 +126,16 @@ pub enum Write {
     Delete { key: Vec<u8> },
 }
 
+impl Write {
+    /// The value is `None` for a deletion.
+    pub fn key_and_value(&self) -> (&[u8], Option<&[u8]>) {
+        match self {
+            Self::Put { key, value, .. } => (key, Some(value)),
+            Self::Delete { key } => (key, None),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum PutLease {
     #[default]

@@ -61,11 +61,12 @@ impl MemberClient {
         .await
     }
 
-    /// Revokes a lease, which deletes its keys. After an error, the lease may still have been revoked.
-    pub async fn revoke_lease(&self, id: i64, deadline: Duration) -> Result<(), EtcdError> {
+    /// Revokes a lease, which deletes its keys, and returns the revision of that deletion. After an error, the lease may
+    /// still have been revoked.
+    pub async fn revoke_lease(&self, id: i64, deadline: Duration) -> Result<i64, EtcdError> {
         self.call(deadline, async |etcd| {
-            etcd.lease_client().revoke(id).await?;
-            Ok(())
+            let response = etcd.lease_client().revoke(id).await?;
+            Ok(response.header().map_or(0, |header| header.revision()))
         })
         .await
     }

@@ -23,10 +23,10 @@ use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
-use quorate_etcd::Access;
+use quorate_etcd::{Access, GuardedTxn};
 use quorate_keys::revert::KeyChanges;
 use quorate_remote::{HostPool, Target};
-use quorate_store::{ExcludedRevision, StoreError, StoredKeyFile};
+use quorate_store::{ExcludedRevision, KeyWriteId, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -285,6 +285,17 @@ pub trait HostTaskStore: Send + Sync {
 
 #[async_trait]
 pub trait KeyFileStore: Send + Sync {
+    /// Records a transaction before it is sent, so that a key's history can name its author.
+    async fn begin_key_write(
+        &self,
+        cluster: &ClusterId,
+        operation: &OperationId,
+        txn: &GuardedTxn,
+    ) -> Result<KeyWriteId, CallError>;
+
+    /// Records the transaction's revision, or `None` if it was certainly not applied.
+    async fn finish_key_write(&self, id: KeyWriteId, revision: Option<i64>) -> Result<(), CallError>;
+
     /// Returns a stored key export if it is complete.
     async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, CallError>;
 

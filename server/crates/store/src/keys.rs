@@ -1,5 +1,6 @@
-//! Key exports, key rules and undo records.
+//! Key exports, key rules, undo records and the console's own writes.
 
 pub(crate) mod files;
 pub(crate) mod rules;
 pub(crate) mod undo;
+pub(crate) mod writes;

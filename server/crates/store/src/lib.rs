@@ -53,6 +53,7 @@ pub use hosts::events::NewHostEvent;
 pub use hosts::ssh_keys::{SshKeyKind, SshKeyRow};
 pub use keys::files::{StoredKeyFile, UPLOADED_ORIGIN};
 pub use keys::undo::{PreviousValue, UndoRecord};
+pub use keys::writes::{KeyWriteId, KeyWriter};
 pub use monitoring::history::{METRICS_DATABASE_FILE, MetricStore};
 pub use operations::approvals::{ApprovalDecision, ApprovalRow};
 pub use operations::observations::ExcludedRevision;

@@ -123,6 +123,8 @@ pub async fn move_key(
 }
 
 /// Restore a key to an earlier revision
+///
+/// Send the `revision` and the `timeline` of a change in the key's history, and the history's `mod_revision` as `seen`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/restore", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = RestoreKey, responses(
         (status = 200, body = EditResult),

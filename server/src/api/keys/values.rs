@@ -14,6 +14,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::{Permit, act};
+use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
     DiffQuery, HistoryPage, HistoryQuery, Key, ReplicationCheck, ValueDiff, ValueFormat, ValueQuery, ValueView,
@@ -64,15 +65,20 @@ pub struct KeyHistoryParams {
     pub key: String,
     /// Return changes before this revision. Default: the most recent changes.
     pub before: Option<JsonU64>,
+    /// The `earlier_timeline` of an earlier page. Default: the cluster's current history.
+    pub timeline: Option<TimelineId>,
     /// Page size, at most 200.
     #[serde(default = "default_page_size")]
     pub limit: u32,
     /// Reveal masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
-    /// Wait up to one minute, instead of a few seconds, for changes that precede the key's current `create_revision`.
+    /// Search for up to one minute, instead of a few seconds.
     #[serde(default)]
     pub patient: bool,
+    /// Return only the changes that are found at once. If the page is incomplete, `untold` is set.
+    #[serde(default)]
+    pub quick: bool,
 }
 
 fn default_page_size() -> u32 {
@@ -88,6 +94,8 @@ pub struct RevisionPairQuery {
     pub key: String,
     /// Revision to compare from.
     pub from: JsonU64,
+    /// The `timeline` of that revision in the key's history.
+    pub timeline: Option<TimelineId>,
     /// Revision to compare to. Default: the current revision.
     pub to: Option<JsonU64>,
     /// Compare masked values. Recorded in the audit log.
@@ -166,7 +174,7 @@ pub async fn get_key_value_raw(
 
 /// Get the history of a key
 ///
-/// Sorted newest first, back to the compaction revision.
+/// Joins etcd's revisions, the log of the continuous backup and the values that the console saved. Sorted newest first.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/history", tag = "keys",
     params(("id" = ClusterId, Path), KeyHistoryParams), responses((status = 200, body = HistoryPage)))]
 pub async fn get_key_history(
@@ -175,15 +183,16 @@ pub async fn get_key_history(
     Id(id): Id<ClusterId>,
     Params(query): Params<KeyHistoryParams>,
 ) -> Result<Json<HistoryPage>, ApiProblem> {
-    let KeyHistoryParams { key, before, limit, reveal, patient } = query;
-    let query = HistoryQuery { key: parse_key("key", &key)?, before, limit, reveal, long_timeout: patient };
+    let KeyHistoryParams { key, before, timeline, limit, reveal, patient, quick } = query;
+    let query =
+        HistoryQuery { key: parse_key("key", &key)?, before, timeline, limit, reveal, long_timeout: patient, quick };
     let permit = read_permit(&state, &caller, id, &query.key).await?;
     Ok(Json(state.console.keys.key_history(&permit, &query).await?))
 }
 
 /// Compare two revisions of a key
 ///
-/// Returns a line-based diff.
+/// Returns a line-based diff. A compacted revision must be one that the key's history lists.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/diff", tag = "keys",
     params(("id" = ClusterId, Path), RevisionPairQuery), responses((status = 200, body = ValueDiff)))]
 pub async fn get_key_diff(
@@ -192,8 +201,8 @@ pub async fn get_key_diff(
     Id(id): Id<ClusterId>,
     Params(query): Params<RevisionPairQuery>,
 ) -> Result<Json<ValueDiff>, ApiProblem> {
-    let RevisionPairQuery { key, from, to, reveal } = query;
-    let query = DiffQuery { key: parse_key("key", &key)?, from, to, reveal };
+    let RevisionPairQuery { key, from, timeline, to, reveal } = query;
+    let query = DiffQuery { key: parse_key("key", &key)?, from, timeline, to, reveal };
     let permit = read_permit(&state, &caller, id, &query.key).await?;
     Ok(Json(state.console.keys.value_diff(&permit, &query).await?))
 }

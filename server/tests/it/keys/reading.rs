@@ -128,7 +128,7 @@ async fn value_sizes_are_available_after_a_scan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_history_supports_diff_and_restore_until_compaction() {
+async fn key_history_supports_diff_and_restore_also_after_compaction() {
     let fixture = ClusterFixture::new(1).await;
     let first = fixture.create_key("/conf", "{\"a\": 1}").await;
     let (_, response) = fixture.put("/conf", first, "{\"a\": 2}").await;
@@ -161,7 +161,11 @@ async fn key_history_supports_diff_and_restore_until_compaction() {
     compact(&fixture.etcd).await;
     let history = fixture.get("/keys/history", &[("key", "/conf")]).await;
     assert!(parse_u64(&history["compacted"]) >= restored_revision, "{history}");
-    assert_eq!(history["changes"].as_array().expect("changes").len(), 1, "one version remains: {history}");
+    let summaries: Vec<_> = history["changes"].items().map(|change| change["summary"].expect_str()).collect();
+    assert_eq!(summaries, ["a 2 → 1", "changed", "a 1 → 2", "created"], "the console saved the values: {history}");
+    assert_eq!(fixture.get("/keys/diff", &[("key", "/conf"), ("from", &from)]).await["same"], true);
+    fixture.post("/keys/restore", restore(restored_revision, second)).await.assert_status(StatusCode::OK);
+    assert_eq!(fixture.value_bytes("/conf").await, b"{\"a\": 2}");
     let compacted_query = [("key", "/conf"), ("revision", from.as_str())];
     let (status, problem) = fixture.query(Role::Admin, Method::GET, "/keys/value", &compacted_query).await;
     assert!(status.is_client_error(), "{status} {problem}");

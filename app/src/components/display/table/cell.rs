@@ -27,6 +27,11 @@ pub(crate) enum Cell {
     Muted(String),
     /// Monospaced text, such as an address, path or key.
     Mono(String),
+    /// Text with a note below it.
+    TextNote {
+        text: String,
+        note: String,
+    },
     /// A link within the console.
     Link {
         href: String,
@@ -110,7 +115,9 @@ impl Cell {
             | Self::Number { text, .. }
             | Self::Badge { text, .. }
             | Self::Meter { text, .. } => text.clone(),
-            Self::LinkNote { text, note, .. } | Self::AnnotatedLink { text, note, .. } => format!("{text} {note}"),
+            Self::TextNote { text, note }
+            | Self::LinkNote { text, note, .. }
+            | Self::AnnotatedLink { text, note, .. } => format!("{text} {note}"),
             Self::Age(at) | Self::Ago(at) | Self::Until(at) => crate::format::time(*at),
             Self::AgoNote { at, note } => format!("{} {note}", crate::format::time(*at)),
         }
@@ -152,6 +159,9 @@ impl Cell {
             Self::Text(text) | Self::Number { text, .. } => text.into_any(),
             Self::Muted(text) => view! { <span class="muted">{text}</span> }.boxed(),
             Self::Mono(text) => view! { <code>{text}</code> }.boxed(),
+            Self::TextNote { text, note } => {
+                view! { <span>{text}</span> <span class="cell-note">{note}</span> }.boxed()
+            }
             Self::Link { href, text } => view! { <a href=href>{text}</a> }.boxed(),
             Self::LinkNote { href, text, note } => {
                 view! { <a href=href>{text}</a> <span class="cell-note">{note}</span> }.boxed()

@@ -1,7 +1,7 @@
 //! The banner for a selected key that does not exist.
 //!
-//! The banner is shown on every tab, and offers to restore the last viewed version until that version is compacted. The
-//! restore fails if the key has been recreated.
+//! The banner is shown on every tab, and offers to restore the last viewed version. The restore fails
+//! if the key has been recreated.
 
 use super::expired_lease::expired_lease_note;
 use super::history::restore;
@@ -23,7 +23,7 @@ pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     let run = move |allow_permanent: bool| {
         let Some(revision) = last_viewed else { return };
         task.run(move || async move {
-            match restore(selected, revision, JsonU64(0), allow_permanent).await? {
+            match restore(selected, (revision, None), JsonU64(0), allow_permanent).await? {
                 EditOutcome::Done => Ok(()),
                 EditOutcome::Conflict => {
                     if selected.is_still_selected() {
@@ -63,9 +63,7 @@ fn explanation(last_viewed: Option<JsonU64>, can_write: bool) -> String {
             let restore = if can_write { " You can restore that version." } else { "" };
             format!("The key no longer exists. You last viewed it at rev {}.{restore}", format::count(revision.0))
         }
-        None => {
-            "The key was deleted or never existed. Its history shows any versions since the last compaction.".to_owned()
-        }
+        None => "The key was deleted or never existed. Its history shows any earlier versions.".to_owned(),
     }
 }
 

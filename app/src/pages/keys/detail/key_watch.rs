@@ -1,7 +1,7 @@
 //! Watches a key or prefix and lists its changes live. Changes arrive on the browser tab's event stream. Missed changes
 //! are shown as a gap and are never backfilled.
 
-use super::history::preview;
+use super::history::rows::preview;
 use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field};

@@ -1,6 +1,7 @@
 //! The "Recent changes" dialog: overwritten and deleted keys that can be restored.
 //!
-//! The list is loaded when the dialog opens. An undo never overwrites a later change.
+//! The list is loaded when the dialog opens. An undo never overwrites a later change. Each entry leads to its key's
+//! history, also if the key is deleted and so missing from the tree.
 
 use crate::components::display::{ProblemBox, time};
 use crate::components::forms::{Button, ButtonVariant, close_dialog_button};
@@ -12,7 +13,7 @@ use crate::pages::keys::undo::Undo;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::Action;
-use quorate_domain::keys::KeyUndo;
+use quorate_domain::keys::{Key, KeyUndo};
 
 pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Recent changes">{move || content(browser, open)}</Dialog> }.boxed()
@@ -31,6 +32,11 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
         })
     };
     let on_undo = Callback::new(move |change: KeyUndo| undo.run(change.id, change.key, false));
+    let on_history = Callback::new(move |key: Key| {
+        browser.history_request.set(Some(key.clone()));
+        browser.select(Some(key));
+        open.set(false);
+    });
     view! {
         <p class="muted">{move || status()}</p>
         <ProblemBox problem=load_task.problem/>
@@ -39,7 +45,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             {keyed(
                 move || undos.get().unwrap_or_default(),
                 |undo: &KeyUndo| undo.id.to_string(),
-                move |undo| undo_row(undo, task, browser.permissions.may(Action::WriteKeys, &undo.key).then_some(on_undo)),
+                move |undo| undo_row(undo, task, on_history, browser.permissions.may(Action::WriteKeys, &undo.key).then_some(on_undo)),
             )}
         </ul>
         <div class="form-actions">{close_dialog_button("Close", open)}</div>
@@ -47,10 +53,18 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     .into_any()
 }
 
-fn undo_row(undo: &KeyUndo, task: RequestTask, on_undo: Option<Callback<KeyUndo>>) -> AnyView {
+fn undo_row(
+    undo: &KeyUndo,
+    task: RequestTask,
+    on_history: Callback<Key>,
+    on_undo: Option<Callback<KeyUndo>>,
+) -> AnyView {
     let description = describe_change(undo);
     let (at, until, key) = (undo.at, undo.until, undo.key.to_string());
-    let record = undo.clone();
+    let (record, changed_key) = (undo.clone(), undo.key.clone());
+    let show_history = Callback::new(move |()| {
+        on_history.try_run(changed_key.clone());
+    });
     let on_undo = on_undo.map(|on_undo| {
         let on_press = Callback::new(move |()| {
             on_undo.try_run(record.clone());
@@ -63,6 +77,7 @@ fn undo_row(undo: &KeyUndo, task: RequestTask, on_undo: Option<Callback<KeyUndo>
                 <p><bdi><code>{key}</code></bdi></p>
                 <p class="muted">{description}" "{time::ago(at)}<span class="sr-only">", expires "{time::absolute(until)}</span></p>
             </div>
+            <Button label="History" variant=ButtonVariant::Bare on_press=show_history/>
             {on_undo}
         </li>
     }

@@ -3,6 +3,7 @@
 //! snapshots, and `changes` builds change lists, from the sources that `source` finds.
 
 mod changes;
+mod key_log;
 mod lease_ttls;
 mod listing;
 mod new_clusters;
@@ -20,6 +21,7 @@ use crate::backups::Backups;
 use crate::backups::snapshots::locked;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
+pub(crate) use key_log::{KeyLogSearch, RecordedTimeline};
 pub(crate) use listing::{ScanListing, StorageListing};
 use quorate_domain::backups::continuous::{
     BaseSnapshot, ContinuousBackup, ContinuousBackupSettings, DEFAULT_MAX_LOG_MIB, DEFAULT_RETENTION_HOURS,
@@ -62,6 +64,7 @@ struct SharedRecorderState {
     retention: tokio::sync::Mutex<()>,
     /// Locked for reading while files are fetched. Retention waits for these readers before it deletes files.
     files: RwLock<()>,
+    key_base: tokio::sync::Mutex<key_log::CachedBase>,
     history: tokio::sync::Mutex<Option<changes::CachedHistory>>,
     /// The last snapshot whose history was too short for a request, and its oldest revision.
     compacted_snapshot: Mutex<Option<(SnapshotId, u64)>>,
@@ -312,7 +315,7 @@ impl Backups {
     }
 
     /// Waits briefly until all current revisions are stored. Returns at once if the recorder is not connected.
-    async fn wait_for_recorder_flush(&self, cluster: &ClusterId) {
+    pub(crate) async fn wait_for_recorder_flush(&self, cluster: &ClusterId) {
         let (Some(session), (request, reply)) = (self.recorder_status(cluster).session, oneshot::channel()) else {
             return;
         };

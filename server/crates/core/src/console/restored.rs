@@ -78,6 +78,7 @@ impl Console {
             tx.set_console_schedule(&ConsoleSchedule { next_at, ..console_schedule }).await?;
         }
         tx.decrypt_expected_states().await?;
+        tx.mark_key_writes_incomplete(now).await?;
         tx.delete_all_sessions().await?;
         tx.delete_all_codes().await?;
         // The backup lacks later revocations.

@@ -49,8 +49,8 @@ impl Keys {
         self.send_edit(edit).await
     }
 
-    /// Restores the permit's key to its value at a revision. An existing key keeps its lease, and a recreated key gets
-    /// the lease that it had.
+    /// Restores the permit's key to its value at a revision of its history. An existing key keeps its lease, and a
+    /// recreated key gets the lease that it had.
     ///
     /// Fails with `Invalid` at `revision` if the key did not exist at that revision.
     pub async fn restore_key(
@@ -69,8 +69,7 @@ impl Keys {
                 RevisionCheck::Matches(before) => before,
                 RevisionCheck::Conflict(conflict) => return Ok(*conflict),
             };
-        let (historical, _) = self.read_key(cluster, key.as_bytes(), revision).await?;
-        let Some(historical) = historical else {
+        let Some(historical) = self.key_version(cluster, key, revision, restore.timeline.as_ref()).await? else {
             return Err(Problem::field("revision", format!("The key did not exist at revision {revision}")).into());
         };
         let lease = match before {
@@ -79,7 +78,10 @@ impl Keys {
         };
         let mut edit =
             Self::build_put_edit(permit.actor(), cluster, "key.restore", key, before, (historical.value, lease));
-        edit.detail = format!("as of revision {revision}");
+        edit.detail = match &restore.timeline {
+            Some(timeline) => format!("as of revision {revision} in timeline {timeline}"),
+            None => format!("as of revision {revision}"),
+        };
         self.send_edit(edit).await
     }
 

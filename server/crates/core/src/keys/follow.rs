@@ -4,8 +4,7 @@
 //! messages more slowly, and memory use stays bounded. The stream ends when the tab closes or loses read permission.
 //! Masked values are never sent.
 
-use super::edit::read::{KeyReadError, REQUEST_TIMEOUT};
-use super::history::key_change;
+use super::edit::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision};
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::live::LiveSubscription;
@@ -14,7 +13,7 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::keys::{Key, KeyChange, KeySettings, KeyWatchEvents};
 use quorate_domain::{Action, ClusterId, Problem, Scope};
 use quorate_etcd::{KeyWatch, Range, RangeEnd, WatchBatch, WatchEnd, WatchRange, WatchedEvent};
-use quorate_keys::VisibleKeys;
+use quorate_keys::{VisibleKeys, forms};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -275,7 +274,7 @@ impl PendingMessage {
                 continue;
             }
             let masked = access.settings.masks(&event.pair.key);
-            self.changes.push(key_change(&event.pair, event.deleted, event.previous.as_ref(), masked, PREVIEW_BYTES));
+            self.changes.push(key_change(&event, masked));
         }
         self.advance_to(revision);
     }
@@ -315,6 +314,18 @@ impl PendingMessage {
             missed: std::mem::take(&mut self.missed),
             problem: self.problem.clone(),
         })
+    }
+}
+
+fn key_change(event: &WatchedEvent, masked: bool) -> KeyChange {
+    let text = |value: &[u8]| if masked { String::new() } else { forms::preview(value, PREVIEW_BYTES) };
+    KeyChange {
+        key: Key(event.pair.key.clone()),
+        revision: to_api_revision(event.pair.mod_revision),
+        deleted: event.deleted,
+        meta: meta_of(event.previous.as_ref().filter(|_| event.deleted).unwrap_or(&event.pair)),
+        text: text(&event.pair.value),
+        before: event.previous.as_ref().map(|pair| text(&pair.value)),
     }
 }
 

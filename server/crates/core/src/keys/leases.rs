@@ -19,6 +19,7 @@ use quorate_domain::keys::{GrantLease, Key, KeyFile, Lease, LeasePage};
 use quorate_domain::{Action, ClusterId, LeaseId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, LeaseReply, MemberClient};
 use quorate_keys::VisibleKeys;
+use quorate_store::KeyWriter;
 
 const DEFAULT_PAGE_SIZE: u32 = 100;
 const MAX_PAGE_SIZE: u32 = 500;
@@ -131,7 +132,18 @@ impl Keys {
             self.audit.record(draft().detail(&title).outcome(AuditOutcome::Failed)).await?;
             return self.abort_revoke(backup, CoreError::conflict(title)).await;
         }
-        let Err(error) = client.member().revoke_lease(id.0.cast_signed(), REQUEST_TIMEOUT).await else { return Ok(()) };
+        let deletions: Vec<(&[u8], Option<&[u8]>)> = lease.keys.iter().map(|key| (key.as_slice(), None)).collect();
+        let mut tx = self.store.begin().await?;
+        let write = tx.insert_key_write(cluster, KeyWriter::Actor(actor.label()), &deletions, self.now()).await?;
+        tx.commit().await?;
+
+        let response = client.member().revoke_lease(id.0.cast_signed(), REQUEST_TIMEOUT).await;
+        if !response.as_ref().is_err_and(EtcdError::may_have_been_applied) {
+            let mut tx = self.store.begin().await?;
+            tx.finish_key_write(write, response.as_ref().ok().copied()).await?;
+            tx.commit().await?;
+        }
+        let Err(error) = response else { return Ok(()) };
         if error.is_unresponsive() {
             client.mark_unreachable();
         }

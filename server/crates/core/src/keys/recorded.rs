@@ -1,6 +1,7 @@
 //! Shows a key before and after a range of recorded revisions. The cluster's masks apply.
 
 use super::edit::read::meta_of;
+use super::history::logged_pair;
 use super::run_blocking;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
@@ -10,13 +11,11 @@ use quorate_domain::backups::continuous::{ChangeRange, RecordedChange};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, ValueView};
 use quorate_domain::{Problem, ProblemKind};
-use quorate_etcd::Pair;
 use quorate_keys::{diff, forms};
 use quorate_revision_log::KeyValue;
 
 fn view(row: KeyValue, revision: u64, masked: bool) -> ValueView {
-    let KeyValue { key, create_revision, mod_revision, version, value, lease } = row;
-    let pair = Pair { key, value, create_revision, mod_revision, version, lease };
+    let pair = logged_pair(row);
     let view = ValueView::masked(Key(pair.key.clone()), meta_of(&pair), JsonU64(revision));
     if masked { view } else { forms::render(view, &pair.value, None, false) }
 }

@@ -78,8 +78,8 @@ impl Keys {
         Ok(pair.ok_or_else(|| key_not_found(key, query.revision))?.value)
     }
 
-    /// Returns the diff of a key's values at two revisions. A missing key counts as empty. Fails with `Forbidden` if
-    /// the value is masked and not revealed.
+    /// Returns the diff of a key's values at two revisions of its history. A missing key counts as empty. Fails with
+    /// `Forbidden` if the value is masked and not revealed.
     pub async fn value_diff(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -90,11 +90,11 @@ impl Keys {
             return Err(masked_problem());
         }
         let (from, to) = tokio::try_join!(
-            self.pair_at_revision(cluster, key, Some(query.from)),
-            self.pair_at_revision(cluster, key, query.to)
+            self.key_version(cluster, key, to_etcd_revision(query.from), query.timeline.as_ref()),
+            self.key_version(cluster, key, query.to.map_or(0, to_etcd_revision), None)
         )?;
         let value = |pair: Option<Pair>| pair.map(|pair| pair.value);
-        match (value(from.0), value(to.0)) {
+        match (value(from), value(to)) {
             (None, None) => Err(key_not_found(key, Some(query.from))),
             (from, to) => run_blocking(move || diff(&from.unwrap_or_default(), &to.unwrap_or_default())).await,
         }

@@ -21,7 +21,7 @@ use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, MemberId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
-use quorate_etcd::{Access, Pair, content};
+use quorate_etcd::{Access, GuardedTxn, Pair, Write, content};
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::{KeyChange, KeyChanges};
 use quorate_operations::certificates::CertificateStore;
@@ -32,7 +32,7 @@ use quorate_operations::effect::{ClusterTarget, ClusterUpdate, FencedData, HostC
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
 use quorate_revision_log::KeyValue;
-use quorate_store::{ExcludedRevision, SnapshotFilter, StoreError, StoredKeyFile};
+use quorate_store::{ExcludedRevision, KeyWriteId, KeyWriter, SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -496,6 +496,25 @@ impl HostTaskStore for ConsoleInventory {
 
 #[async_trait]
 impl KeyFileStore for ConsoleInventory {
+    async fn begin_key_write(
+        &self,
+        cluster: &ClusterId,
+        operation: &OperationId,
+        txn: &GuardedTxn,
+    ) -> Result<KeyWriteId, CallError> {
+        let writes: Vec<_> = txn.writes.iter().map(Write::key_and_value).collect();
+        let mut tx = self.0.store.begin().await?;
+        let id = tx.insert_key_write(cluster, KeyWriter::Operation(operation.clone()), &writes, self.now()).await?;
+        tx.commit().await?;
+        Ok(id)
+    }
+
+    async fn finish_key_write(&self, id: KeyWriteId, revision: Option<i64>) -> Result<(), CallError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.finish_key_write(id, revision).await?;
+        tx.commit().await.map_err(CallError::from)
+    }
+
     async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, CallError> {
         self.0.store.key_file(id, self.now()).await.map_err(CallError::from)
     }

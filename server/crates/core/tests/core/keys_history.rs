@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_history_lists_changes_across_deletions_back_to_the_compacted_revision() {
+async fn key_history_lists_changes_across_deletions_and_saved_values_after_compaction() {
     let fixture = Fixture::new(1).await;
     fixture.write("/other", "1").await;
     let mut revisions = vec![fixture.write("/a", "1").await];
@@ -54,6 +54,7 @@ async fn key_history_lists_changes_across_deletions_back_to_the_compacted_revisi
     let restore = RestoreKey {
         key: Key::raw("/a"),
         revision: JsonU64(revisions[1]),
+        timeline: None,
         allow_permanent: false,
         expected_revision: JsonU64(0),
     };
@@ -66,9 +67,31 @@ async fn key_history_lists_changes_across_deletions_back_to_the_compacted_revisi
     fixture.compact(revisions[4]).await;
     let after_compaction = fixture.history("/a", None, 200).await;
     assert_eq!(after_compaction.compacted, JsonU64(revisions[4]));
-    let actual: Vec<_> = after_compaction.changes.iter().map(|c| c.revision.0).collect();
-    assert_eq!(actual, [restored.revision.0, deleted_at, revisions[4]]);
-    assert_eq!(after_compaction.next, None);
+    assert_eq!(after_compaction.changes[2..].len(), full_history.changes.len());
+    for (saved, live) in after_compaction.changes[2..].iter().zip(&full_history.changes) {
+        assert_eq!(saved, live, "the saved values replace the compacted revisions");
+    }
+    assert!(after_compaction.changes.iter().all(|change| change.actor.as_deref() == Some("cli")));
+    fixture.restore_version(&after_compaction.changes[6]).await.unwrap();
+    assert_eq!(fixture.value("/a").await.as_deref(), Some("1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_history_marks_compacted_changes_as_missing_and_restores_the_version_that_etcd_kept() {
+    let fixture = Fixture::new(1).await;
+    fixture.put("/a", "1").await;
+    fixture.write("/a", "2").await;
+    for (key, value) in [("/a", "3"), ("/b", "x")] {
+        fixture.put(key, value).await;
+    }
+    fixture.compact(fixture.revision().await).await;
+    fixture.put("/a", "4").await;
+
+    let changes = fixture.history("/a", None, 10).await.changes;
+    let rows: Vec<_> = changes.iter().map(|c| (c.text.as_str(), c.summary.as_str(), c.follows_gap)).collect();
+    assert_eq!(rows, [("4", "3 → 4", false), ("3", "changed", true), ("1", "created", false)]);
+    fixture.restore_version(&changes[1]).await.unwrap();
+    assert_eq!(fixture.value("/a").await.as_deref(), Some("3"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +135,7 @@ async fn masked_key_history_hides_values_until_an_audited_reveal() {
     assert_eq!(page.changes.len(), 2);
     assert!(page.changes.iter().all(|c| c.text.is_empty() && c.before.as_deref().is_none_or(str::is_empty)));
     let permit = fixture.key_permit(key).await;
-    let diff = |reveal| DiffQuery { key: Key::raw(key), from: JsonU64(first), to: None, reveal };
+    let diff = |reveal| DiffQuery { key: Key::raw(key), from: JsonU64(first), timeline: None, to: None, reveal };
     let error = fixture.console.keys.value_diff(&permit, &diff(false)).await.unwrap_err();
     assert_eq!(Problem::from(error).kind, ProblemKind::Forbidden);
     let reveal_count =

@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 use quorate_core::keys::{ExportQuery, FileFormat};
 use quorate_core::{Actor, act};
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{Key, KeyRule, KeySearch, KeySettings, RestoreKey};
+use quorate_domain::keys::{ChangeOrigin, Key, KeyRule, KeySearch, KeySettings, RestoreKey};
 use quorate_domain::operations::plan::{PlanView, StartOutcome};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationState, StepState};
 use quorate_domain::{OperationId, ProblemKind, Role, Scope};
@@ -241,6 +241,23 @@ async fn imported_and_copied_keys_keep_a_live_lease_and_become_permanent_only_on
 }
 
 #[tokio::test]
+async fn key_history_names_the_author_of_an_operation_and_of_a_revocation() {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    fixture.put("/app/a", "1").await;
+    let operation = run_to_completion(&fixture, &fixture.plan_delete(&Actor::cli()).await).await.summary.id;
+    let lease = quorate_domain::LeaseId(fixture.put_leased("/lock").await.cast_unsigned());
+    fixture.console.keys.revoke_lease(&fixture.permit().await, lease).await.unwrap();
+
+    for (key, operation) in [("/app/a", Some(operation)), ("/lock", None)] {
+        let changes = fixture.history(key, None, 10).await.changes;
+        let deletion = &changes[0];
+        assert_eq!((deletion.deleted, deletion.origin), (true, ChangeOrigin::Console), "{key}");
+        assert_eq!((deletion.actor.as_deref(), &deletion.operation), (Some("cli"), &operation));
+        assert_ne!(changes[1].origin, ChangeOrigin::Console, "{key}");
+    }
+}
+
+#[tokio::test]
 async fn restored_key_keeps_a_live_lease_and_becomes_permanent_only_on_request() {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
     let lease = fixture.put_leased("/lock").await;
@@ -249,6 +266,7 @@ async fn restored_key_keeps_a_live_lease_and_becomes_permanent_only_on_request()
         let request = RestoreKey {
             key: Key::raw("/lock"),
             revision: revision.into(),
+            timeline: None,
             expected_revision: JsonU64(0),
             allow_permanent,
         };

@@ -2,6 +2,7 @@
 
 mod bucket;
 mod interruptions;
+mod key_history;
 mod large_revisions;
 mod leases;
 mod limits;

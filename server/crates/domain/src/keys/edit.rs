@@ -2,7 +2,7 @@
 //! be restored during the undo period.
 
 use super::{Key, KeyMeta, ValueView};
-use crate::ids::{KeyUndoId, LeaseId};
+use crate::ids::{KeyUndoId, LeaseId, TimelineId};
 use crate::json_u64::JsonU64;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -116,6 +116,9 @@ pub struct RestoreKey {
     pub key: Key,
     /// The revision to restore.
     pub revision: JsonU64,
+    /// The `timeline` of that revision in the key's history.
+    #[serde(default)]
+    pub timeline: Option<TimelineId>,
     /// Recreate a deleted key without a lease if its lease has expired. The key then never expires.
     #[serde(default)]
     pub allow_permanent: bool,

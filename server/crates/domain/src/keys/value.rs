@@ -1,8 +1,8 @@
-//! Values for display: formats, history, diffs and per-member reads. Displayed values can be truncated and are not
+//! Values for display: formats, changes, diffs and per-member reads. Displayed values can be truncated and are not
 //! written back, except for base64 and for text exactly as stored.
 
 use super::{Key, KeyMeta};
-use crate::ids::MemberId;
+use crate::ids::{MemberId, TimelineId};
 use crate::json_u64::JsonU64;
 use crate::operations::plan::DiffLine;
 use crate::time::Timestamp;
@@ -160,45 +160,6 @@ pub struct KubernetesObject {
     pub encoding: String,
 }
 
-/// A request for a page of a key's history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct HistoryQuery {
-    /// The key whose history is requested.
-    pub key: Key,
-    /// Return changes before this revision; null for the latest changes.
-    #[serde(default)]
-    pub before: Option<JsonU64>,
-    /// Page size; at most 200.
-    pub limit: u32,
-    /// Reveal masked values. This is recorded in the audit log.
-    #[serde(default)]
-    pub reveal: bool,
-    /// Wait up to a minute, instead of a few seconds, for history from before the key was last created.
-    #[serde(default)]
-    #[serde(rename = "patient")]
-    pub long_timeout: bool,
-}
-
-/// A page of a key's history, newest first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct HistoryPage {
-    /// The key's changes, newest first.
-    pub changes: Vec<KeyChange>,
-    /// The `before` value for the next request; null if there is no older history or reading it timed out (see the
-    /// `untold` field).
-    pub next: Option<JsonU64>,
-    /// Reading the history before this revision timed out. Retry with this value as `before` and with `patient` set.
-    /// Null if there was no timeout.
-    #[serde(default)]
-    #[serde(rename = "untold")]
-    pub timed_out_before: Option<JsonU64>,
-    /// The compaction revision. Changes at or before it can be missing. 0 if etcd was never compacted.
-    pub compacted: JsonU64,
-}
-
 /// One change of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -243,6 +204,9 @@ pub struct DiffQuery {
     pub key: Key,
     /// The revision to compare from.
     pub from: JsonU64,
+    /// The `timeline` of that revision in the key's history.
+    #[serde(default)]
+    pub timeline: Option<TimelineId>,
     /// The revision to compare to; null for the current revision.
     #[serde(default)]
     pub to: Option<JsonU64>,

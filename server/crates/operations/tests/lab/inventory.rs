@@ -11,7 +11,7 @@ use quorate_domain::keys::Key;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
-use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
+use quorate_etcd::{Access, GuardedTxn, MemberClient, Range, RangeEnd};
 use quorate_keys::revert::KeyChanges;
 use quorate_operations::context::{
     ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
@@ -19,7 +19,7 @@ use quorate_operations::context::{
 use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
-use quorate_store::{StoreError, StoredKeyFile};
+use quorate_store::{KeyWriteId, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
@@ -233,6 +233,12 @@ impl HostTaskStore for FakeInventory {
 
 #[async_trait]
 impl KeyFileStore for FakeInventory {
+    async fn begin_key_write(&self, _: &ClusterId, _: &OperationId, _: &GuardedTxn) -> Result<KeyWriteId, CallError> {
+        Ok(KeyWriteId::default())
+    }
+    async fn finish_key_write(&self, _id: KeyWriteId, _revision: Option<i64>) -> Result<(), CallError> {
+        Ok(())
+    }
     async fn key_file(&self, _id: &KeyFileId) -> Result<Option<StoredKeyFile>, CallError> {
         Ok(None)
     }

@@ -100,6 +100,30 @@ impl Store {
         self.reader().all(query, READ_ACTION).await?.iter().map(segment_from_row).collect()
     }
 
+    /// Up to `limit` intact segments that begin at or before `revision`, newest first, each with its backup storage.
+    pub async fn log_segments_down_from(
+        &self,
+        cluster: &ClusterId,
+        timeline: &TimelineId,
+        revision: u64,
+        limit: u32,
+    ) -> Result<Vec<(VaultId, SegmentInfo)>> {
+        // The subquery finds the segment that contains the revision, so that the newer segments are not visited.
+        let query = sqlx::query(
+            "SELECT * FROM log_segments
+             WHERE cluster = ?1 AND timeline = ?2 AND first_revision <= ?3 AND state = 'good'
+                 AND last_revision <= coalesce((
+                     SELECT last_revision FROM log_segments
+                     WHERE cluster = ?1 AND timeline = ?2 AND last_revision >= ?3 AND first_revision <= ?3
+                         AND state = 'good'
+                     ORDER BY last_revision LIMIT 1), ?3)
+             ORDER BY last_revision DESC LIMIT ?4",
+        );
+        let query = query.bind(cluster.as_str()).bind(timeline.as_str()).bind(to_i64(revision)).bind(limit);
+        let rows = self.reader().all(query, READ_ACTION).await?;
+        rows.iter().map(|row| Ok((row.parsed("vault")?, segment_from_row(row)?))).collect()
+    }
+
     /// A timeline's segments that end at or before revision `to`, in any state, each with its backup storage.
     pub async fn log_segments_up_to(
         &self,

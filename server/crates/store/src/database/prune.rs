@@ -7,6 +7,7 @@
 use crate::database::tx::Query;
 use crate::keys::files::DELETE_EXPIRED_KEY_FILE_SQL;
 use crate::keys::undo::UNDO_QUOTA_BYTES;
+use crate::keys::writes::KEY_WRITE_RETENTION_DAYS;
 use crate::{
     RESERVED_PAGES, REVISION_DOWNSAMPLE_AFTER_DAYS, REVISION_SAMPLE_RETENTION_DAYS, Result, Store, StoreError,
 };
@@ -106,6 +107,10 @@ impl Store {
             })
             .await?;
         let key_undos = key_undos + over_quota;
+        self.delete_in_batches(days_ago(KEY_WRITE_RETENTION_DAYS), || {
+            sqlx::query("DELETE FROM key_writes WHERE id IN (SELECT id FROM key_writes WHERE at < ? LIMIT ?)")
+        })
+        .await?;
         // Deleted one at a time, because a file can be 256 MiB.
         let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_KEY_FILE_SQL)).await?;
         let expired_samples = self

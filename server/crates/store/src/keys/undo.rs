@@ -78,6 +78,28 @@ impl Store {
         self.reader().all(query, READ_ACTION).await?.iter().map(undo_from_row).collect()
     }
 
+    /// The record with the newest value that `key` got at or before `revision`. Only unexpired records from after the
+    /// start of `period`, up to its end, count.
+    pub async fn saved_key_value(
+        &self,
+        cluster: &ClusterId,
+        key: &Key,
+        revision: i64,
+        period: (Timestamp, Timestamp),
+        now: Timestamp,
+    ) -> Result<Option<UndoRecord>> {
+        let query = sqlx::query(
+            "SELECT id, CAST(meta ->> 'mod_revision' AS INTEGER) AS written FROM key_undo INDEXED BY key_undo_by_key
+             WHERE cluster = ? AND key = ? AND written <= ? AND at > ? AND at <= ? AND until > ?
+             ORDER BY written DESC, at DESC, rowid DESC LIMIT 1",
+        );
+        let query = query.bind(cluster.as_str()).bind(key.0.clone()).bind(revision);
+        let query = query.bind(period.0.0).bind(period.1.0).bind(now.0);
+        let Some(row) = self.reader().optional(query, READ_ACTION).await? else { return Ok(None) };
+        let id: KeyUndoId = row.parsed("id")?;
+        self.key_undo(&id, now).await
+    }
+
     /// An undo record with its decrypted value, or `None` if it does not exist or has expired.
     pub async fn key_undo(&self, id: &KeyUndoId, now: Timestamp) -> Result<Option<UndoRecord>> {
         let query = sqlx::query(select_sql!(", key_id, sealed FROM key_undo WHERE id = ? AND until > ?"));

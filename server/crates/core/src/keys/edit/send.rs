@@ -14,7 +14,7 @@ use quorate_domain::ids::KeyUndoId;
 use quorate_domain::keys::{EditOutcome, EditResult, Key, KeyUndo};
 use quorate_domain::{ClusterId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, GuardedTxn, Pair, TxnOutcome, Write};
-use quorate_store::StoreError;
+use quorate_store::{KeyWriteId, KeyWriter, StoreError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -71,7 +71,7 @@ impl Keys {
 
     async fn audit_and_send_edit(&self, edit: &Edit) -> Result<EditResult, CoreError> {
         let object = self.audit.format_key_object(&edit.cluster, &edit.key).await?;
-        let undo = self.store_undo_and_audit_intent(edit, &object).await?;
+        let (undo, write) = self.store_undo_and_audit_intent(edit, &object).await?;
         let audit_draft = |outcome, detail: &str| edit.audit_draft(&object, outcome, detail);
         for write in &edit.change.writes {
             if let Write::Delete { key } = write {
@@ -79,11 +79,14 @@ impl Keys {
             }
         }
 
+        // An outcome has a note if etcd's response was lost. The write then stays unconfirmed, because reading the keys
+        // does not prove who changed them.
         match self.send(edit).await {
             SendOutcome::Applied { revision, note } => {
+                let write = note.is_empty().then_some(write);
                 let mut note = format!("{note} {}", edit.note);
                 let draft = audit_draft(AuditOutcome::Ok, &format!("revision {revision}"));
-                if let Err(error) = self.record_success(edit, undo.as_ref(), revision, draft).await {
+                if let Err(error) = self.record_success(edit, undo.as_ref(), write, revision, draft).await {
                     tracing::error!(cluster = %edit.cluster, error = chain(&error), "cannot record a completed key change");
                     note += " The change was applied, but the console could not record the result: the audit log shows \
                      only its start, and the change cannot be undone in the console.";
@@ -100,12 +103,13 @@ impl Keys {
             }
             SendOutcome::Conflict { revision, note } => {
                 let detail = format!("conflict with a concurrent change. {note}");
-                self.discard_undo(undo.as_ref(), audit_draft(AuditOutcome::Failed, detail.trim_end_matches(". ")))
-                    .await?;
+                let draft = audit_draft(AuditOutcome::Failed, detail.trim_end_matches(". "));
+                self.discard_undo(undo.as_ref(), note.is_empty().then_some(write), draft).await?;
                 self.conflict_response(&edit.actor, &edit.cluster, &edit.key, revision, note).await
             }
             SendOutcome::Rejected(error) => {
-                self.discard_undo(undo.as_ref(), audit_draft(AuditOutcome::Failed, &error.to_string())).await?;
+                self.discard_undo(undo.as_ref(), Some(write), audit_draft(AuditOutcome::Failed, &error.to_string()))
+                    .await?;
                 Err(error)
             }
             SendOutcome::Unknown(error) => {
@@ -119,10 +123,14 @@ impl Keys {
         &self,
         edit: &Edit,
         undo: Option<&KeyUndoId>,
+        write: Option<KeyWriteId>,
         revision: i64,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
+        if let Some(write) = write {
+            tx.finish_key_write(write, Some(revision)).await?;
+        }
         if let Some(id) = undo {
             match tx.set_key_undo_revision(id, to_api_revision(revision)).await {
                 // The undo record was evicted or has expired.
@@ -160,7 +168,11 @@ impl Keys {
     }
 
     /// Stores the undo record and writes the first audit record. Runs before anything is sent.
-    async fn store_undo_and_audit_intent(&self, edit: &Edit, object: &str) -> Result<Option<KeyUndoId>, CoreError> {
+    async fn store_undo_and_audit_intent(
+        &self,
+        edit: &Edit,
+        object: &str,
+    ) -> Result<(Option<KeyUndoId>, KeyWriteId), CoreError> {
         let hours = self.load_key_settings(&edit.cluster).await?.undo_hours;
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
@@ -189,12 +201,22 @@ impl Keys {
             previous_revision => format!("started, replacing revision {previous_revision}"),
         };
         edit.audit_draft(object, AuditOutcome::Ok, &detail).write(&mut tx, now).await?;
+        let writes: Vec<_> = edit.change.writes.iter().map(Write::key_and_value).collect();
+        let write = tx.insert_key_write(&edit.cluster, KeyWriter::Actor(edit.actor.label()), &writes, now).await?;
         tx.commit().await?;
-        Ok(id)
+        Ok((id, write))
     }
 
-    async fn discard_undo(&self, undo: Option<&KeyUndoId>, draft: AuditDraft) -> Result<(), CoreError> {
+    async fn discard_undo(
+        &self,
+        undo: Option<&KeyUndoId>,
+        write: Option<KeyWriteId>,
+        draft: AuditDraft,
+    ) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
+        if let Some(write) = write {
+            tx.finish_key_write(write, None).await?;
+        }
         if let Some(id) = undo {
             tx.delete_key_undo(id).await?;
         }

@@ -7,8 +7,8 @@ use quorate_domain::KeyUndoId;
 use quorate_domain::audit::AuditEvent;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
-    DeleteKey, EditOutcome, EditResult, Encoding, HistoryPage, HistoryQuery, Key, KeyFile, KeyQuery, LeaseChoice,
-    PutKey, Syntax, ValueQuery,
+    DeleteKey, EditOutcome, EditResult, Encoding, HistoryPage, HistoryQuery, Key, KeyFile, KeyQuery, KeyVersion,
+    LeaseChoice, PutKey, RestoreKey, Syntax, ValueQuery,
 };
 use quorate_etcd::{Pair, Range};
 use quorate_testkit::etcd::CALL_TIMEOUT;
@@ -87,6 +87,19 @@ impl Fixture {
         self.console.keys.key_history(&self.key_permit(key).await, &query).await.unwrap()
     }
 
+    /// Restores a version as the page does, after reading the history.
+    pub async fn restore_version(&self, version: &KeyVersion) -> Result<EditResult, CoreError> {
+        let key = version.key.to_string();
+        let restore = RestoreKey {
+            key: version.key.clone(),
+            revision: version.revision,
+            timeline: version.timeline.clone(),
+            allow_permanent: false,
+            expected_revision: self.history(&key, None, 1).await.mod_revision,
+        };
+        self.console.keys.restore_key(&self.key_permit(&key).await, &restore).await
+    }
+
     /// Returns the audit records as `action|outcome|object|detail`, oldest first.
     pub async fn audit_log(&self) -> Vec<String> {
         let mut rows = self.store.audit_page(None, 200).await.unwrap();
@@ -121,7 +134,7 @@ pub fn put(key: &str, mod_revision: u64, value: &str) -> PutKey {
 
 /// Builds a query for the ten newest changes of `key`.
 pub fn history_query(key: &str) -> HistoryQuery {
-    HistoryQuery { key: Key::raw(key), before: None, limit: 10, reveal: false, long_timeout: false }
+    HistoryQuery { key: Key::raw(key), limit: 10, ..HistoryQuery::default() }
 }
 
 pub fn conflicting_value(response: &EditResult) -> Option<&str> {

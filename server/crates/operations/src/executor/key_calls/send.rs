@@ -44,7 +44,7 @@ impl BulkRun<'_> {
             while !writes.is_empty() {
                 let count = writes.len().min(self.max_writes);
                 let part = GuardedTxn { guards: guards[..count].to_vec(), writes: writes[..count].to_vec() };
-                let result = self.connect().await?.guarded_txn(&part, REQUEST_TIMEOUT).await;
+                let result = self.send_txn(&part).await?;
                 if count > 1 && result.as_ref().is_err_and(exceeds_limit) {
                     self.max_writes = count / 2;
                     continue;
@@ -85,8 +85,23 @@ impl BulkRun<'_> {
         txn: &GuardedTxn,
         attempt: u32,
     ) -> Result<Option<TxnOutcome>, CallError> {
-        let result = self.connect().await?.guarded_txn(txn, REQUEST_TIMEOUT).await;
+        let result = self.send_txn(txn).await?;
         self.check_outcome(result, attempt).await
+    }
+
+    /// Returns etcd's response, and records the transaction for the history of its keys.
+    async fn send_txn(&mut self, txn: &GuardedTxn) -> Result<Result<TxnOutcome, EtcdError>, CallError> {
+        let client = self.connect().await?;
+        let (store, task) = (&self.executor.planner.key_files, &self.executor.task);
+        let cluster = task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
+        let write = store.begin_key_write(cluster, &task.operation, txn).await?;
+
+        let response = client.guarded_txn(txn, REQUEST_TIMEOUT).await;
+        if !response.as_ref().is_err_and(EtcdError::may_have_been_applied) {
+            let applied = response.as_ref().ok().filter(|outcome| outcome.succeeded);
+            store.finish_key_write(write, applied.map(|outcome| outcome.revision)).await?;
+        }
+        Ok(response)
     }
 
     async fn check_outcome(
