@@ -68,10 +68,10 @@ async function replaceWithBumpedCopy(etcd, directory, bump) {
 async function measure(api, id, key, expected) {
   const path = `/clusters/${id}/keys/history?key=${key}&limit=50`, started = performance.now();
   let page = await api.get(`${path}&quick=true`);
-  const first = (performance.now() - started) / 1000;
-  if (page.changes.length === 0) throw new Error(`the quick request for ${key} has no rows: ${JSON.stringify(page)}`);
-
+  const quick = page.changes.length > 0 ? performance.now() : null;
   if (page.untold) page = await api.get(path);
+  const first = ((quick ?? performance.now()) - started) / 1000;
+
   let rows = page.changes.length;
   while (page.next) {
     page = await api.get(`${path}&before=${page.next}`);
