@@ -198,6 +198,6 @@ mod tests {
         let state_text = |state| row(&operation(1, state, 0)).cells[1].search_text();
         assert_eq!(state_text(OperationState::Running), "Running: start etcd");
         assert_eq!(state_text(OperationState::Stuck), "Paused: lab2 is unreachable");
-        assert_eq!(state_text(OperationState::Done), "Done");
+        assert_eq!(state_text(OperationState::Done), "Done with problems");
     }
 }

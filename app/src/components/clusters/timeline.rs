@@ -222,7 +222,8 @@ mod tests {
 
     fn operation(state: OperationState, updated_at: i64) -> TimelineEntry {
         let (title, started_at, updated_at) = ("Install demo".to_owned(), Timestamp(1), Timestamp(updated_at));
-        TimelineEntry::operation(&OperationSummary { title, state, started_at, updated_at, ..sample::operation(1) })
+        let summary = OperationSummary { reason: String::new(), ..sample::operation(1) };
+        TimelineEntry::operation(&OperationSummary { title, state, started_at, updated_at, ..summary })
     }
 
     fn snapshot(state: SnapshotState) -> TimelineEntry {

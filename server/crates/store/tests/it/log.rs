@@ -64,7 +64,8 @@ async fn operation_log_rejects_invalid_transitions_in_every_state() {
         assert_eq!((entry.seq as usize, &progress), (i + 1, &expected));
         let row = f.store.operation(&id).await.unwrap().unwrap();
         assert_eq!(row.state, expected.state);
-        let has_reason = matches!(row.state, OperationState::Stuck | OperationState::Waiting);
+        let has_reason =
+            matches!(row.state, OperationState::Stuck | OperationState::Waiting | OperationState::RolledBack);
         assert_eq!(row.reason, if has_reason { "why" } else { "" });
     }
     let log = f.store.log(&id).await.unwrap();
