@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::net::TcpListener;
 
 /// The routes and calls that need no version.
-const UNVERSIONED: [&str; 13] = [
+const UNVERSIONED: [&str; 14] = [
     // It has a precondition of its own, the key's revision.
     "put_key",
     // The request is one required value, so it overwrites nothing else.
@@ -20,6 +20,7 @@ const UNVERSIONED: [&str; 13] = [
     "set_auto_renew",
     "set_certificate_auto_renew",
     "set_disabled",
+    "set_queue",
     "set_snapshot_owner",
     "set_sudo_password",
     "set_two_person_rule",

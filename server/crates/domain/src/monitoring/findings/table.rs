@@ -251,7 +251,7 @@ findings! {
         ["Every voter's host has a `zone` label, and losing one zone loses quorum", "Warning", ""];
     DefragBlocked = "defrag_blocked", "Scheduled defragmentation blocked", "maintenance#scheduled-defragmentation",
         from(Inspection).dismissible().delays(600, 10),
-        ["A defragmentation schedule exists, and a member runs a release that defragmentation can corrupt", "Warning", "`upgrade_cluster`"];
+        ["A defragmentation schedule exists, and a member runs a release that defragmentation can corrupt, or the last run could not start", "Warning", "`upgrade_cluster`"];
     // The finding is absent while the next snapshot waits for its verification.
     SnapshotUnverified = "snapshot_unverified", "Snapshot not verified", "backups",
         from(Backups).dismissible().delays(900, 600),
