@@ -277,6 +277,10 @@ impl Operations {
     ) -> Result<OperationSummary, CoreError> {
         let permission = match self.store.operation(id).await? {
             Some(row) => required_permission(choice, &row, actor),
+            // Only a lock ends without the check, and its owner can be an operator.
+            None if choice == OperationAction::Proceed && !needs_reboot_check => {
+                quorate_domain::Action::ControlOperations
+            }
             None => permission_for(choice),
         };
         let row = match permission {
