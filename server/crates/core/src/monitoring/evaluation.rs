@@ -189,7 +189,12 @@ impl Monitoring {
                 evaluate(observed)
             })?;
             self.diagnoses().mark_failures(view, &evaluation.findings);
-            evaluation.findings.extend(self.backups.continuous_findings(&view.id, self.backups.now()));
+            // Clients are shut out of a restore, so the log misses no write.
+            let is_restoring = AtWork::new(&view.id, &view.notes, operations, now).is_restoring;
+            let log = self.backups.continuous_findings(&view.id, self.backups.now()).into_iter();
+            evaluation
+                .findings
+                .extend(log.filter(|found| !is_restoring || found.code != FindingCode::ContinuousBackupLag));
             evaluation.findings.extend(records.findings(&view.id, &settings.thresholds, now));
             evaluation.findings.extend(old_releases.clone().map(|old| Finding { severity: Severity::Advice, ..old }));
             evaluation.findings.extend(backups.get(&view.id).and_then(unverified_snapshot_finding));
