@@ -3,6 +3,7 @@
 //! snapshots, and `changes` builds change lists, from the sources that `source` finds.
 
 mod changes;
+mod conversion;
 mod key_log;
 mod lease_ttls;
 mod listing;

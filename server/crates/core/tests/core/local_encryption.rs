@@ -17,7 +17,7 @@ use quorate_testkit::until::until;
 use std::fs;
 use tempfile::TempDir;
 
-fn recipient() -> Option<String> {
+pub(crate) fn recipient() -> Option<String> {
     recipients_of(&IDENTITY.into()).unwrap().pop()
 }
 
@@ -30,7 +30,7 @@ impl Fixture {
         (dir, self.create_vault(new, Default::default()).await.unwrap())
     }
 
-    async fn add_encrypted_default(&self, recipient: Option<String>) -> (TempDir, Vault) {
+    pub(crate) async fn add_encrypted_default(&self, recipient: Option<String>) -> (TempDir, Vault) {
         let (dir, vault) = self.add_encrypted(recipient).await;
         let choice = DefaultVault { vault: Some(vault.id.clone()), move_schedules: false };
         self.console.backups.set_default_vault(&self.global_permit().await, &choice).await.unwrap();

@@ -1,6 +1,7 @@
 //! Continuous backup and point-in-time snapshots. Built snapshots are restored with etcdutl and compared with the source.
 
 mod bucket;
+mod encryption;
 mod interruptions;
 mod key_history;
 mod large_revisions;

@@ -183,6 +183,17 @@ impl Store {
         self.reader().optional(query, READ_ACTION).await?.as_ref().map(segment_from_row).transpose()
     }
 
+    /// The cluster whose log in `vault` has this segment.
+    pub async fn log_segment_owner(&self, vault: &VaultId, segment: &SegmentInfo) -> Result<Option<ClusterId>> {
+        let query = sqlx::query(
+            "SELECT cluster FROM log_timelines CROSS JOIN log_segments USING (cluster, timeline)
+             WHERE timeline = ? AND last_revision = ? AND first_revision = ? AND first_at = ? AND vault = ?",
+        );
+        let query = query.bind(segment.timeline.as_str()).bind(to_i64(segment.last)).bind(to_i64(segment.first));
+        let row = self.reader().optional(query.bind(segment.first_at.0).bind(vault.as_str()), READ_ACTION).await?;
+        row.map(|row| row.parsed("cluster")).transpose()
+    }
+
     /// The timelines that have segments.
     pub async fn log_segment_timelines(&self, cluster: &ClusterId) -> Result<Vec<TimelineId>> {
         let query = sqlx::query("SELECT timeline FROM log_timelines WHERE cluster = ? ORDER BY timeline");
@@ -308,6 +319,16 @@ impl Tx {
         let query = bind_primary_key(query, cluster, segment).bind(segment.last_at.0).bind(vault.as_str());
         let query = query.bind(to_i64(segment.puts)).bind(to_i64(segment.deletes)).bind(segment.encrypted);
         self.execute(query.bind(to_i64(segment.bytes)), WRITE_ACTION).await?;
+        Ok(())
+    }
+
+    /// Keeps the recorded size, which the totals of the storage and the timeline already include.
+    pub async fn mark_log_segment_encrypted(&mut self, cluster: &ClusterId, segment: &SegmentInfo) -> Result<()> {
+        let query = sqlx::query(
+            "UPDATE log_segments SET encrypted = 1
+             WHERE cluster = ? AND timeline = ? AND last_revision = ? AND first_revision = ? AND first_at = ?",
+        );
+        self.execute(bind_primary_key(query, cluster, segment), WRITE_ACTION).await?;
         Ok(())
     }
 

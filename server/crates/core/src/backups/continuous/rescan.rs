@@ -9,7 +9,7 @@ use crate::backups::Backups;
 use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultEntry, VaultError, names};
-use quorate_domain::backups::continuous::{BaseSnapshot, RecorderPosition};
+use quorate_domain::backups::continuous::{BaseSnapshot, RecorderPosition, SegmentInfo};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::{ClusterId, Timestamp};
@@ -216,6 +216,13 @@ impl Backups {
             for (_, segment, _) in batch {
                 if let Some(position) = listing.position(&segment) {
                     is_known[position] = true;
+                    continue;
+                }
+                // The listing, or a restored catalog, can be from before the segment was encrypted.
+                let counterpart = SegmentInfo { encrypted: !segment.encrypted, ..segment.clone() };
+                if let Some(position) = listing.position(&counterpart) {
+                    is_known[position] = true;
+                    tx.mark_log_segment_encrypted(&row.cluster, &segment).await?;
                     continue;
                 }
                 tx.delete_log_segment(&row.cluster, &segment).await?;

@@ -50,6 +50,7 @@ impl Backups {
                     result = result.and(self.convert_snapshot(&storage, &snapshot, &files).await);
                 }
             }
+            result = result.and(self.encrypt_earlier_segments(&row.vault.id, &storage, started + MAX_RUN_TIME).await);
         }
         result
     }
