@@ -203,12 +203,21 @@ impl Expected {
 
     fn compare_data(&mut self, reading: &DataReading, observed: &Observed<'_>) {
         let has_written_keys = observed.operations.iter().any(OwnOperation::changes_keys);
-        let open = self.data_losses.len();
-        self.data_losses.retain(|loss| !loss.is_repaired(reading, has_written_keys));
-        let is_repair = self.data_losses.len() < open;
+        let repaired: Vec<DataLoss> =
+            self.data_losses.extract_if(.., |loss| loss.is_repaired(reading, has_written_keys)).collect();
+        let is_repair = !repaired.is_empty();
 
         let (data, losses) = data::compare(self.data.as_ref(), reading, &mut self.data_losses, observed.now);
         self.data = data;
+        for (name, folder) in self.data.iter_mut().flat_map(|data| &mut data.folders) {
+            if repaired
+                .iter()
+                .any(|loss| loss.kind == DataLossKind::Deleted && loss.folder.is_prefix_of(name.as_bytes()))
+            {
+                folder.repaired_revision = reading.revision;
+            }
+        }
+
         // A restore by hand changes the history again, which is the repair and not another loss.
         let losses = losses.into_iter().filter(|loss| !is_repair || loss.kind == DataLossKind::Deleted);
         losses.for_each(|loss| self.open(loss));

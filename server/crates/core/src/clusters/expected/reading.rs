@@ -60,6 +60,7 @@ pub(super) async fn read(
     let mut reading = DataReading {
         revision: reply.revision.unsigned_abs(),
         log: RaftLog { cluster_id: reply.cluster_id, term: status.raft_term.0, index: status.raft_index.0 },
+        is_partial: !matches!(readable, [(from, None)] if from.as_slice() <= [0].as_slice()),
         ..DataReading::default()
     };
     member.look_up_witnesses(expected, &mut reading).await?;
@@ -99,10 +100,17 @@ struct Member<'a> {
 
 impl Member<'_> {
     async fn look_up(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Pair>, EtcdError> {
-        let (mut found, like) = (Vec::new(), keys_only());
-        for keys in keys.chunks(KEYS_PER_TRANSACTION) {
-            let keys = Vec::from_iter(keys.iter().map(Vec::as_slice));
-            found.extend(self.client.get_many_like(&keys, &like, self.version, TIMEOUT).await?);
+        let (mut found, like, mut size) = (Vec::new(), keys_only(), KEYS_PER_TRANSACTION);
+        let mut rest = keys.as_slice();
+        while !rest.is_empty() {
+            let batch = Vec::from_iter(rest.iter().take(size).map(Vec::as_slice));
+            match self.client.get_many_like(&batch, &like, self.version, TIMEOUT).await {
+                Err(error) if error.is_too_many_operations() && batch.len() > 1 => size = batch.len() / 2,
+                pairs => {
+                    found.extend(pairs?);
+                    rest = &rest[batch.len()..];
+                }
+            }
         }
         Ok(found)
     }

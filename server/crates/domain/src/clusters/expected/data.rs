@@ -4,7 +4,7 @@
 //! unbroken history, a key never changes at a revision that has already passed.
 
 use super::census::{Census, ListedFolder, MAX_FOLDERS, RECENT_KEYS};
-use super::folder::{DELETION_PAUSE_MILLIS, Emptying, Folder, Interval};
+use super::folder::{DELETION_PAUSE_MILLIS, Emptying, Folder, Interval, LOOK_BACK_MILLIS};
 use super::loss::{DataLoss, DataLossKind};
 use super::own::OwnDeletion;
 use crate::Timestamp;
@@ -44,6 +44,8 @@ pub struct DataReading {
     pub found: BTreeMap<Key, Witness>,
     /// The witness of [`ExpectedData::past_to_check`] did not exist then. False if that revision is compacted.
     pub denies_past: bool,
+    /// The console's etcd user cannot read all keys.
+    pub is_partial: bool,
     pub census: Option<Census>,
     pub patroni: Vec<(String, PatroniState)>,
 }
@@ -241,8 +243,13 @@ impl ExpectedData {
     }
 
     fn lasted_at(&self, now: Timestamp) -> u64 {
-        let lasted = self.fresh.iter().filter(|(_, at)| now.since(*at) >= LASTING_MILLIS);
-        lasted.map(|(revision, _)| *revision).fold(self.lasted, u64::max)
+        self.revision_before(now, LASTING_MILLIS)
+    }
+
+    /// The highest revision that was read at least `millis` before `now`.
+    fn revision_before(&self, now: Timestamp, millis: u64) -> u64 {
+        let earlier = self.fresh.iter().filter(|(_, at)| now.since(*at) >= millis);
+        earlier.map(|(revision, _)| *revision).fold(self.lasted, u64::max)
     }
 
     pub(super) fn excuse(&mut self, deletion: &OwnDeletion) {
@@ -265,6 +272,7 @@ impl ExpectedData {
         let started_at = self.started_at.unwrap_or(now);
         let interval = Interval {
             previous: self.count,
+            earlier: LOOK_BACK_MILLIS.map(|millis| self.revision_before(now, millis)),
             reading,
             now,
             lasted: self.lasted,
@@ -288,9 +296,11 @@ impl ExpectedData {
         for loss in open.iter_mut().filter(|loss| loss.kind == DataLossKind::Deleted) {
             loss.after.keys = loss.after.keys.min(keys_in(&loss.folder));
         }
-        let losses = self.lost_folders(&emptied).into_iter().map(|(name, Emptying { before, witnesses, .. })| {
-            DataLoss::new(DataLossKind::Deleted, name.clone(), *before, after(keys_in(name)), witnesses.clone())
-        });
+        let losses = self.lost_folders(&emptied, reading.is_partial).into_iter().map(
+            |(name, Emptying { before, witnesses, .. })| {
+                DataLoss::new(DataLossKind::Deleted, name.clone(), *before, after(keys_in(name)), witnesses.clone())
+            },
+        );
         let losses: Vec<DataLoss> = losses.collect();
         self.count = KeyCount { keys: keys_in(&Key::default()), revision: reading.revision, at: now };
         self.log = reading.log;
@@ -339,7 +349,8 @@ impl ExpectedData {
     }
 
     /// One deletion is one loss. That is of the widest emptied folder, unless it has spared another folder in there.
-    fn lost_folders<'a>(&self, emptied: &'a BTreeMap<Key, Emptying>) -> Vec<(&'a Key, &'a Emptying)> {
+    /// A partial reading cannot show what was spared.
+    fn lost_folders<'a>(&self, emptied: &'a BTreeMap<Key, Emptying>, is_partial: bool) -> Vec<(&'a Key, &'a Emptying)> {
         let spared = self
             .folders
             .iter()
@@ -348,7 +359,7 @@ impl ExpectedData {
         let mut lost: Vec<(&Key, &Emptying)> = Vec::new();
         for (name, emptying) in emptied.iter().filter(|(_, emptying)| !emptying.is_queue) {
             let is_only_a_part = emptied.keys().any(|other| contains_folder(name, other))
-                && spared.clone().any(|(other, _)| contains_folder(name, other));
+                && (is_partial || spared.clone().any(|(other, _)| contains_folder(name, other)));
             if !is_only_a_part && !lost.iter().any(|(wider, _)| contains_folder(wider, name)) {
                 lost.push((name, emptying));
             }

@@ -11,6 +11,8 @@ const MIN_LOST_KEYS: usize = 3;
 pub(super) const DELETION_WINDOW_MILLIS: u64 = 10 * 60_000;
 /// Deletions with shorter pauses belong together. This is longer than the interval of comparisons in a large fleet.
 pub(super) const DELETION_PAUSE_MILLIS: u64 = 90_000;
+/// A slow script deletes other keys before the first witness. Its start is sought at one of these distances.
+pub(super) const LOOK_BACK_MILLIS: [u64; 3] = [30_000, 120_000, 300_000];
 const FILLING_PAUSE_MILLIS: u64 = 24 * 3_600_000;
 const GRADUAL_FILLING_LISTINGS: u32 = 3;
 
@@ -26,12 +28,17 @@ pub(super) struct Folder {
     /// Oldest first.
     deletions: Vec<Deletion>,
     filling: Filling,
+    /// The revision at which a lost folder was back. Its recreated keys count at once.
+    #[serde(default)]
+    pub repaired_revision: u64,
 }
 
 /// Lasting witnesses that disappeared between two readings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Deletion {
     before: KeyCount,
+    /// The revision at each of [`LOOK_BACK_MILLIS`] before `noticed_at`.
+    earlier: [u64; 3],
     noticed_at: Timestamp,
     witnesses: Vec<Witness>,
 }
@@ -47,6 +54,8 @@ struct Filling {
 /// The two readings that a comparison is between.
 pub(super) struct Interval<'a> {
     pub previous: KeyCount,
+    /// The revision at each of [`LOOK_BACK_MILLIS`] before `now`.
+    pub earlier: [u64; 3],
     pub reading: &'a DataReading,
     pub now: Timestamp,
     /// Keys that were created up to this revision had lasted at `previous`.
@@ -65,8 +74,22 @@ pub(super) struct Emptying {
     pub is_queue: bool,
 }
 
+impl Deletion {
+    /// The last state that surely precedes a run of deletions which began with this one and has lasted until `end`.
+    fn start(&self, end: Timestamp) -> KeyCount {
+        let duration = end.since(self.noticed_at);
+        let index = LOOK_BACK_MILLIS.partition_point(|millis| *millis < 2 * duration).min(LOOK_BACK_MILLIS.len() - 1);
+        if duration == 0 || self.earlier[index] >= self.before.revision {
+            return self.before;
+        }
+        let at = self.noticed_at.plus_millis(-LOOK_BACK_MILLIS[index].cast_signed());
+        KeyCount { revision: self.earlier[index], at, ..self.before }
+    }
+}
+
 impl Folder {
     pub fn lasting_witnesses(&self, lasted: u64) -> impl Iterator<Item = &Witness> {
+        let lasted = lasted.max(self.repaired_revision);
         self.witnesses.iter().filter(move |witness| witness.create_revision <= lasted)
     }
 
@@ -115,7 +138,7 @@ impl Folder {
             .retain(|deletion| explained.is_empty() && now.since(deletion.noticed_at) <= DELETION_WINDOW_MILLIS);
         if !witnesses.is_empty() {
             let before = KeyCount { keys: self.keys, ..previous };
-            self.deletions.push(Deletion { before, noticed_at: now, witnesses });
+            self.deletions.push(Deletion { before, earlier: interval.earlier, noticed_at: now, witnesses });
         }
     }
 
@@ -169,7 +192,7 @@ impl Folder {
             return None;
         }
 
-        let before = run.first()?.before;
+        let before = run.first()?.start(run.last()?.noticed_at);
         let is_sudden =
             run.last()?.before.revision >= self.listed_revision && 2 * self.keys.saturating_sub(left) > before.keys;
         let has_filled = self.filling.listings >= GRADUAL_FILLING_LISTINGS && 2 * self.filling.keys >= before.keys;

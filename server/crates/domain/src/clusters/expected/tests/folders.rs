@@ -124,6 +124,40 @@ fn slow_script_is_one_loss_from_its_first_deletion_to_its_last() {
 }
 
 #[test]
+fn slow_script_in_descending_order_is_lost_from_before_its_first_deletion() {
+    for (keys, readings) in [(100, 20), (100, 100), (2000, 50)] {
+        let mut cluster = applications(keys);
+        cluster.age();
+        let (start, step) = (cluster.revision(), keys / readings);
+        for part in (0..readings).rev() {
+            cluster.delete("/apps/billing/", part * step..(part + 1) * step);
+            cluster.lost_folders();
+        }
+        assert_eq!(cluster.record.data_losses[0].before.revision, start, "{keys} keys in {readings} readings");
+    }
+}
+
+#[test]
+fn folder_that_is_deleted_again_after_its_repair_is_lost_again() {
+    let mut cluster = applications(30);
+    for _ in 0..2 {
+        cluster.delete("/apps/billing/", 0..30);
+        assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
+        cluster.put("/apps/billing/", 0..30);
+        cluster.run(crate::operations::OperationKind::UndoChanges, crate::operations::OperationState::Done);
+        assert_eq!(cluster.lost_folders(), NOTHING);
+    }
+}
+
+#[test]
+fn restricted_etcd_user_sees_the_loss_of_a_folder_and_not_of_the_cluster() {
+    let mut cluster = adopt(&[("/apps/orders/", 30)]);
+    cluster.is_partial = true;
+    cluster.delete("/apps/orders/", 0..30);
+    assert_eq!(cluster.lost_folders(), ["/apps/orders/"]);
+}
+
+#[test]
 fn deletions_count_together_for_ten_minutes() {
     for (minutes_apart, is_lost) in [(4, true), (6, false)] {
         let mut cluster = with_keys(1000);

@@ -21,6 +21,7 @@ pub struct Simulation {
     undo: Vec<(u64, Key, Option<Revisions>)>,
     compacted: u64,
     pub patroni: Vec<(String, PatroniState)>,
+    pub is_partial: bool,
 
     pub record: Expected,
     pub operations: Vec<OwnOperation>,
@@ -44,6 +45,7 @@ impl Simulation {
             undo: Vec::new(),
             compacted: 0,
             patroni: Vec::new(),
+            is_partial: false,
             record: Expected::default(),
             operations: Vec::new(),
             own_deletions: Vec::new(),
@@ -163,6 +165,7 @@ impl Simulation {
             log: self.log,
             found: found.collect(),
             patroni: self.patroni.clone(),
+            is_partial: self.is_partial,
             ..DataReading::default()
         };
         if let Some((lost, then)) = base.data.as_ref().and_then(|data| data.past_to_check(&reading)) {
