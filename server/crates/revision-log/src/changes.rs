@@ -48,6 +48,10 @@ struct StoredChange {
     before: StoredRow,
     after: StoredRow,
     changed_later: bool,
+    /// The key existed before the range.
+    existed: bool,
+    /// The revision of the key's last deletion in the range.
+    deleted_at: u64,
 }
 
 /// Reads the changed keys from a scratch file, sorted by key.
@@ -174,7 +178,7 @@ impl History {
         })?;
 
         let mut out = BufWriter::new(CheckedFile(&rows));
-        let mut offset = 0;
+        let (mut offset, mut last_deletion, mut bulk_deletions) = (0, 0, std::collections::BTreeSet::new());
         self.scan(to, |row| {
             let key = decode::<KeyAndLease>(row.key_value)?.key;
             if includes_key(&key)
@@ -186,9 +190,15 @@ impl History {
                     KeySelection::Earlier => {
                         (change.before, change.after) = (stored, StoredRow { is_put: false, ..stored });
                     }
-                    _ if row.revision < from => change.before = stored,
+                    _ if row.revision < from => (change.before, change.existed) = (stored, stored.is_put),
                     KeySelection::LastValues if stored.is_put => (change.before, change.after) = (stored, stored),
-                    _ => change.after = stored,
+                    KeySelection::LastValues => {
+                        (change.after, change.deleted_at) = (stored, row.revision);
+                        if std::mem::replace(&mut last_deletion, row.revision) == row.revision {
+                            bulk_deletions.insert(row.revision);
+                        }
+                    }
+                    KeySelection::Changed => change.after = stored,
                 }
                 offset += u64::from(bytes);
                 out.write_all(row.key_value)?;
@@ -202,7 +212,14 @@ impl History {
             return Err(io::Error::other("the changed keys and values exceed 1 GiB; select a narrower prefix"));
         }
         let mut changes: Vec<StoredChange> = keys.into_sorted(|_| 0).map(|(_, change)| change).collect();
-        changes.retain(|change| selection != KeySelection::Earlier || change.before.is_put);
+        changes.retain(|change| match selection {
+            KeySelection::Earlier => change.before.is_put,
+            // A key that came, and went by itself, is a finished job or a released lock.
+            KeySelection::LastValues => {
+                change.existed || change.after.is_put || bulk_deletions.contains(&change.deleted_at)
+            }
+            KeySelection::Changed => true,
+        });
         Ok(ChangedKeys { changes: changes.into_iter(), rows, last_checked_revision: last })
     }
 }

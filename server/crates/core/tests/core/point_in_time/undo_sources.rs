@@ -65,6 +65,8 @@ async fn deleted_keys_return_from_the_log_with_their_last_values_and_other_write
     let from = fixture.pitr_put("/app/a", "2").await.0;
     fixture.put("/app/a2", "created").await;
     fixture.put("/app/b", "kept").await;
+    fixture.put("/app/job", "finished").await;
+    delete_keys(&fixture, "/app/job").await;
     let to = delete_keys(&fixture, "/app/a").await;
     fixture.pitr_wait_for_revision(to).await;
     fixture.compact(to).await;
