@@ -373,6 +373,7 @@ impl CompareState {
                     .into_any();
             }
         };
+        let target = if other == source { name.clone() } else { target };
         let side =
             |name: &str, own: &Key| if prefix == other_prefix { name.to_owned() } else { format!("{name} {own}") };
         let (source_name, target_name) = (side(&name, &prefix), side(&target, &other_prefix));
