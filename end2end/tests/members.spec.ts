@@ -191,3 +191,21 @@ test("a needed member is not offered to go, and a viewer is offered nothing", as
   await expect(page.getByRole("button", { name: "Remove" })).toHaveCount(0);
   await expect(page.getByRole("link", { name: "Add members" })).toHaveCount(0);
 });
+
+test("a rollback that leaves a member down says so @soak", async ({ page, console: server, cluster }) => {
+  server.standing = undefined;
+  const directory = "/run/systemd/system/etcd.service.d";
+  for (const { number } of cluster.hosts) {
+    onHost(number, `mkdir -p ${directory} && printf '[Service]\\nExecStartPre=/bin/false\\nRestart=no\\n' >${directory}/refuse.conf && systemctl daemon-reload`);
+  }
+  const operation = await server.api.begin("rolling_restart", { cluster: cluster.id });
+  const summary = async () => (await server.api.get(`/operations/${operation}`)).summary;
+  await expect.poll(summary, { timeout: 120_000 }).toMatchObject({ state: "stuck" });
+  await logIn(page, server.logins.admin);
+  await open(page, `/operations/${operation}`);
+
+  await server.api.post(`/operations/${operation}/undo`);
+  await expect(page.locator(".run-status")).toContainText("Rolled back with problems", { timeout: 60_000 });
+  await expect(page.getByRole("alert").filter({ hasText: "still has a problem" })).toContainText("does not respond");
+  await shotsWideAndNarrow(page, "operation-with-problem");
+});

@@ -182,7 +182,7 @@ test("a deleted application comes back with primary buttons, and later writes st
   await press(page, "Restore deleted keys…");
   await page.locator(".review-run").evaluate((bar) => bar.scrollIntoView());
   await press(page, "Undo changes");
-  await expectOutcome(page.getByText("Done and verified"), 120_000);
+  await expectOutcome(page.locator(".note-title", { hasText: /^Done$/ }), 120_000);
   const values = ["billing/1", "billing/10", "billing/new", "shop/1"].map((key) => shell(`etcdctl get /apps/${key} --print-value-only`));
   expect(values).toEqual(["billing-1", "billing-10", "later", "later"]);
   await until("the end of the loss", 30, async () => !(await isReported()));
