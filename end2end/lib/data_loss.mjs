@@ -7,10 +7,12 @@ export const stopAndDeleteData = (dataDir, walDir) => `systemctl stop etcd && rm
 
 /** Stops the members on the lab hosts `numbers`, deletes their data, and bootstraps them again. */
 export function restartWithoutData(numbers, configFile = "/etc/etcd/etcd.conf", dataDir = "/var/lib/etcd", walDir = undefined) {
-  // A new member creates its WAL beside the directory, and renames it.
-  if (walDir) for (const host of numbers) onHost(host, `chown etcd $(dirname ${walDir})`);
-  const bootstrap = `cp -p ${configFile} /root/etcd.kept && sed -i '/^initial-cluster-state/s/existing/new/' ${configFile}`;
+  const bootstrap = `cp -p ${configFile} /root/etcd.kept && sed -i '/^initial-cluster-state/s/existing/new/; /^wal-dir/d' ${configFile}`;
   for (const host of numbers) onHost(host, `${stopAndDeleteData(dataDir, walDir)} && ${bootstrap}`);
   for (const host of numbers) onHost(host, "systemctl start --no-block etcd");
   for (const host of numbers) onHost(host, `systemctl start etcd && cp -p /root/etcd.kept ${configFile}`);
+
+  // etcd creates a new WAL beside its directory, where the unit's sandbox forbids that. So the WAL moves there afterwards.
+  const moveWal = `systemctl stop etcd && mv ${dataDir}/member/wal/*.wal ${walDir} && rm -r ${dataDir}/member/wal && systemctl start etcd`;
+  if (walDir) for (const host of numbers) onHost(host, moveWal);
 }

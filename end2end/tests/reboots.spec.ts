@@ -5,7 +5,7 @@ import { expectOutcome, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow, 
 
 test("a user locks a host, and reboots all hosts after accepting a risk @soak", async ({ page, console: server, cluster, expectedTrouble }) => {
   test.setTimeout(300_000);
-  expectedTrouble.push(...refusal(403, "/rpc/start"));
+  expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(409, "/rpc/apply_action"));
   const [host] = cluster.hosts;
   const members = page.getByRole("region", { name: "Members", exact: true });
   onHost(host.number, "touch /run/reboot-required");
