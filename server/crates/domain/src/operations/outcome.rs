@@ -1,5 +1,6 @@
 //! Decides whether an operation, or its rollback, has left the members as its kind promises.
 
+use super::host_maintenance::HostMaintenance;
 use super::membership::{RepairParams, RestartParams};
 use super::{OperationKind, OperationParams, Outcome, Replaces};
 use crate::MemberId;
@@ -30,6 +31,7 @@ pub struct Expectation<'a> {
     pub before: &'a [MemberBefore],
     /// The members that the plan found down. They can have failed after the poll of `before`.
     pub down: &'a [String],
+    pub locks: &'a [HostMaintenance],
 }
 
 /// A member that is not as expected.
@@ -55,7 +57,8 @@ impl Expectation<'_> {
         let kind = self.params.kind();
         let outcome = kind.outcome();
         // The owner of a lock can stop the member at any time.
-        if outcome == Outcome::Steps || (member.verdict.maintenance.is_some() && !kind.takes_hosts_down()) {
+        let is_locked = self.locks.iter().any(|lock| member.host.as_ref() == Some(&lock.host));
+        if outcome == Outcome::Steps || (is_locked && !kind.takes_hosts_down()) {
             return None;
         }
         let before = self.before.iter().find(|before| before.id == member.id);
@@ -116,7 +119,8 @@ mod tests {
         params["cluster"] = json!(ClusterId::from_random([1; 10]));
         let params = OperationKind::parse(kind).unwrap().params(&params).unwrap();
         let before: Vec<_> = before.iter().map(MemberBefore::from).collect();
-        let found = Expectation { params: &params, is_rollback, before: &before, down: &[] }.shortfalls(now);
+        let found =
+            Expectation { params: &params, is_rollback, before: &before, down: &[], locks: &[] }.shortfalls(now);
         found.into_iter().map(|shortfall| (shortfall.message, shortfall.is_new)).collect()
     }
 
