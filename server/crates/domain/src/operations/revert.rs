@@ -52,6 +52,8 @@ pub enum Reason {
     NoCertificate,
     #[error("the earlier CA has expired, or did not issue the peers' certificates")]
     Authority,
+    #[error("the file trusts the CA to which the cluster is rotating")]
+    Rotation,
     #[error("the earlier files cannot be adapted to the member's present state")]
     Uneditable,
 }
@@ -68,6 +70,7 @@ impl Reason {
             Self::ListsDiffer => "Correct the files on the hosts, or recover the cluster from its newest data",
             Self::Binary => "Install the version that the cluster runs, or downgrade the cluster",
             Self::Blocked => "Finish the operation that blocks the member, or run `systemctl unmask` on its unit",
+            Self::Rotation => "Finish the CA rotation, or roll it back",
             Self::Certificate | Self::NoCertificate | Self::Authority => {
                 "On the Security tab, import the cluster's CA or upload a certificate for the member"
             }

@@ -185,3 +185,33 @@ async fn foreign_ca_is_replaced_by_the_clusters_ca_and_a_new_certificate() {
     cluster.exec(1, "cd /etc/etcd/tls; openssl verify -CAfile ca.pem own.pem /root/client/client.pem").await;
     assert_eq!(cluster.run_script(1, key_mode).await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revert_beside_a_waiting_ca_rotation_keeps_the_next_ca() {
+    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let rotation = cluster.env.app.run_until("waiting", "rotate_ca", cluster.params()).await;
+    let trust = cluster.exec(1, "cat /etc/etcd/tls/ca.pem").await;
+    cluster.run_script(1, "drop_in ExecStartPre=/opt/missing; restart").await;
+    cluster.wait_for_voters(2, 3).await;
+
+    assert_eq!(cluster.revert(&[1]).await, "revert start");
+    assert_eq!(cluster.exec(1, "cat /etc/etcd/tls/ca.pem").await, trust);
+    cluster.env.app.finish_with_action(&rotation, "proceed").await;
+    cluster.wait_healthy(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_client_tls_returns_and_a_second_revert_does_not_remove_it_again() {
+    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let original = cluster.run_script(1, "cat $conf").await;
+    let fault = "sed -i -E '/client.urls/Is/https:/http:/g' $conf; restart";
+    cluster.run_script(1, fault).await;
+    assert_ne!(cluster.run_script(1, "cat $conf").await, original);
+    cluster.wait_for_voters(2, 3).await;
+
+    cluster.revert(&[1]).await;
+    assert_eq!(cluster.run_script(1, "cat $conf").await, original);
+    cluster.prove_files().await;
+    let again = cluster.plan("revert_change", cluster.revert_params(&[1])).await;
+    assert_check(&again, "revert", "fail", "its files have not changed");
+}

@@ -109,6 +109,11 @@ impl TlsCase<'_> {
                     pem = &now.pem;
                 }
                 _ if has_same_certificates(&now.pem, pem) => self.restore_ownership(&mut revert, now, &old.ownership),
+                // A rotation can wait for days, while clients get certificates from the next CA.
+                _ if self.trusts_next_ca(&now.pem) => {
+                    revert.kept.push((old.path.clone(), Reason::Rotation));
+                    pem = &now.pem;
+                }
                 Ok(()) if !now.has_key => self.restore(&mut revert, now, old),
                 // A self-signed certificate can be its own CA file.
                 Ok(()) => pem = &now.pem,
@@ -133,6 +138,11 @@ impl TlsCase<'_> {
         }
         revert.paths.dedup();
         Ok(revert)
+    }
+
+    fn trusts_next_ca(&self, pem: &str) -> bool {
+        let cas = quorate_pki::inspect_each(pem);
+        self.pki.next.as_ref().is_some_and(|next| cas.iter().any(|ca| ca.fingerprint == next.fingerprint))
     }
 
     async fn revert_pair(
