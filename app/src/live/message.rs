@@ -1,7 +1,68 @@
 //! Decodes stream messages.
 
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::clusters::fleet::BulkCheckProgress;
+use quorate_domain::clusters::journal::MemberJournal;
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::clusters::{ClusterView, delta};
+use quorate_domain::clusters::{ClusterEvent, ClusterView, delta};
+use quorate_domain::keys::KeyWatchEvents;
+use quorate_domain::operations::approval::ApprovalRequest;
+use quorate_domain::operations::{LogEntry, OperationSummary, OutputLine, StepState};
+use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId};
+use serde::Deserialize;
+
+/// The fields of all messages. serde would compile a second decoder for every type inside the tagged enum.
+#[derive(Deserialize)]
+struct FlatMessage {
+    version: Option<String>,
+    view: Option<Box<ClusterView>>,
+    cluster: Option<ClusterId>,
+    event: Option<ClusterEvent>,
+    summary: Option<OperationSummary>,
+    steps: Option<Vec<StepState>>,
+    entry: Option<LogEntry>,
+    operation: Option<OperationId>,
+    lines: Option<Vec<OutputLine>>,
+    journal: Option<MemberJournal>,
+    news: Option<KeyWatchEvents>,
+    request: Option<ApprovalRequest>,
+    host: Option<HostId>,
+    sweep: Option<BulkCheckProgress>,
+    snapshot: Option<Box<Snapshot>>,
+    count: Option<u32>,
+    reason: Option<String>,
+}
+
+/// `snapshot_gone` has only an ID in its field `snapshot`.
+#[derive(Deserialize)]
+struct SnapshotGone {
+    snapshot: SnapshotId,
+}
+
+impl FlatMessage {
+    fn into_message(self, event: &str) -> Option<LiveMessage> {
+        use LiveMessage as M;
+        Some(match event {
+            "hello" => M::Hello { version: self.version? },
+            "cluster" => M::Cluster { view: self.view? },
+            "cluster_gone" => M::ClusterGone { cluster: self.cluster? },
+            "cluster_event" => M::ClusterEvent { event: self.event? },
+            "operation" => M::Operation { summary: self.summary?, steps: self.steps?, entry: self.entry },
+            "output" => M::Output { operation: self.operation?, lines: self.lines? },
+            "journal" => M::Journal { cluster: self.cluster?, journal: self.journal? },
+            "keys" => M::Keys { cluster: self.cluster?, news: self.news? },
+            "approval" => M::Approval { request: self.request? },
+            "host_changed" => M::HostChanged { host: self.host? },
+            "host_sweep" => M::HostSweep { sweep: self.sweep? },
+            "snapshot" => M::Snapshot { snapshot: self.snapshot? },
+            "console_backups" => M::ConsoleBackups,
+            "findings" => M::Findings,
+            "alert_count" => M::AlertCount { count: self.count? },
+            "goodbye" => M::Goodbye { reason: self.reason? },
+            _ => return None,
+        })
+    }
+}
 
 /// Turns the events of one stream into messages. It keeps the last view of each cluster, which deltas refer to.
 #[derive(Default)]
@@ -15,7 +76,11 @@ impl Decoder {
             delta::apply(view, text);
             return Some(LiveMessage::Cluster { view: Box::new(view.clone()) });
         }
-        let message = serde_json::from_str(text).ok()?;
+        if event == "snapshot_gone" {
+            let SnapshotGone { snapshot } = serde_json::from_str(text).ok()?;
+            return Some(LiveMessage::SnapshotGone { snapshot });
+        }
+        let message = serde_json::from_str::<FlatMessage>(text).ok()?.into_message(event)?;
         if let LiveMessage::Cluster { view } = &message {
             self.0.retain(|existing| existing.id != view.id);
             self.0.push((**view).clone());
@@ -28,12 +93,11 @@ impl Decoder {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::clusters::fleet::BulkCheckProgress;
-    use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
+    use quorate_domain::Timestamp;
+    use quorate_domain::clusters::ClusterEventKind;
     use quorate_domain::json_u64::JsonU64;
-    use quorate_domain::keys::{Key, KeyChange, KeyMeta, KeyWatchEvents};
-    use quorate_domain::operations::{LogEntry, LogKind, OutputLine, StepState};
-    use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId, Timestamp};
+    use quorate_domain::keys::{Key, KeyChange, KeyMeta};
+    use quorate_domain::operations::LogKind;
 
     fn key_changes() -> KeyWatchEvents {
         let (create_revision, mod_revision, version) = (JsonU64(2), JsonU64(u64::MAX), JsonU64(3));
@@ -133,12 +197,12 @@ mod tests {
 
     #[test]
     fn decodes_every_message_and_ignores_unknown_types() {
-        let parse = |text: &str| Decoder::default().decode("message", text);
+        let parse = |event: &str, text: &str| Decoder::default().decode(event, text);
         for message in sample_messages() {
-            let text = serde_json::to_string(&message).expect("json");
-            assert_eq!(parse(&text).as_ref(), Some(&message), "{text}");
+            let value = serde_json::to_value(&message).expect("json");
+            assert_eq!(parse(value["type"].as_str().expect("a name"), &value.to_string()), Some(message));
         }
-        assert_eq!(parse("{\"type\":\"from_the_future\"}"), None);
-        assert_eq!(parse("nonsense"), None);
+        assert_eq!(parse("from_the_future", "{\"type\":\"from_the_future\"}"), None);
+        assert_eq!(parse("findings", "nonsense"), None);
     }
 }
