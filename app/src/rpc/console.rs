@@ -20,7 +20,10 @@ pub struct ConsoleBackupsPage {
 
 calls! {
     /// Schedules console backups outside the data directory, and takes the first one.
-    admin fn enable_console_backups(vault: Option<VaultId>) -> console_backup::ConsoleSchedule;
+    admin fn enable_console_backups(vault: Option<VaultId>) -> ();
+
+    /// Returns whether any backup storage is outside the data directory.
+    viewer fn has_external_storage() -> bool;
 
     /// Returns the console backups and the available backup storage locations.
     viewer fn console_backups() -> ConsoleBackupsPage;

@@ -11,9 +11,16 @@ use quorate_domain::{Problem, VaultId};
 
 #[async_trait]
 impl Calls for RequestContext {
-    async fn enable_console_backups(&self, vault: Option<VaultId>) -> Result<console_backup::ConsoleSchedule, Problem> {
+    async fn enable_console_backups(&self, vault: Option<VaultId>) -> Result<(), Problem> {
         let permit = self.authorize::<act::ManageSnapshots>().await?;
-        Ok(self.console.backups.protect_console(&permit, vault.as_ref()).await?)
+        self.console.backups.protect_console(&permit, vault.as_ref()).await?;
+        Ok(())
+    }
+
+    async fn has_external_storage(&self) -> Result<bool, Problem> {
+        let permit = self.authorize::<act::ViewSnapshots>().await?;
+        let vaults = self.console.backups.vaults(&permit).await?;
+        Ok(self.console.backups.data_directory_vaults(&vaults).len() < vaults.len())
     }
 
     async fn console_backups(&self) -> Result<ConsoleBackupsPage, Problem> {

@@ -239,12 +239,11 @@ fn finding_row(status: &FindingStatus, button: Option<AnyView>) -> AnyView {
 pub(crate) fn enable_console_backups_button() -> Option<AnyView> {
     let (task, navigator) = (RequestTask::new(), Navigator::get());
     let on_press = task.callback(move || async move {
-        let page = rpc::console::console_backups().await?;
-        if page.vaults.iter().all(|vault| page.data_directory_vaults.contains(&vault.id)) {
+        if !rpc::console::has_external_storage().await? {
             navigator.go(routes::SET_UP_STORAGE);
             return Ok(());
         }
-        rpc::console::enable_console_backups(None).await.map(drop)
+        rpc::console::enable_console_backups(None).await
     });
     Session::get().can(Action::ManageSnapshots).then(|| {
         view! { <Button label="Enable console backups" busy=task.busy on_press=on_press/><ProblemBox problem=task.problem/> }.into_any()

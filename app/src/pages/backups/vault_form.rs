@@ -334,7 +334,7 @@ impl VaultForm {
         }
         if console_backups {
             match rpc::console::enable_console_backups(Some(saved.id.clone())).await {
-                Ok(_) => _ = self.panel.needs_console_backups.try_set(false),
+                Ok(()) => _ = self.panel.needs_console_backups.try_set(false),
                 Err(AppError(problem)) => self.toasts.show(problem.title),
             }
         }
