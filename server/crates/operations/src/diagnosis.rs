@@ -36,7 +36,7 @@ use quorate_domain::monitoring::diagnosis::{
 };
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
-use quorate_remote::{Host, JournalEntry};
+use quorate_remote::{Host, JournalEntry, RemoteError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -222,16 +222,21 @@ impl Planner {
         })?;
         // Repeating a wrong password can lock the account.
         if connection.sudo_rejected_password() {
-            return Err(failed_diagnosis("sudo rejected the stored password".into()));
+            let problem = "sudo rejected the stored password".into();
+            return Err(MemberDiagnosis { has_sudo_error: true, ..failed_diagnosis(problem) });
         }
 
         let read = Box::pin(async { probe::read(&connection, member, down, self.environment.now()).await });
+        let failed = |error: CallError| MemberDiagnosis {
+            has_sudo_error: error.remote().is_some_and(RemoteError::is_sudo_failure),
+            ..failed_diagnosis(error.to_string())
+        };
         let read =
             connection.if_responsive(CONNECT_TIMEOUT, read).await.map_err(|error| match error.is_unreachable() {
                 true => unreachable("its host does not respond to SSH".into()),
-                false => failed_diagnosis(error.to_string()),
+                false => failed(error.into()),
             })?;
-        let (config, facts, inspection) = read.map_err(|error| failed_diagnosis(error.to_string()))?;
+        let (config, facts, inspection) = read.map_err(failed)?;
         Ok((InspectedHost { summary, connection: Some(connection), config, facts }, inspection))
     }
 

@@ -53,6 +53,18 @@ impl CallError {
     pub fn context(context: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
         Self::Context { context: context.into(), source: Arc::new(source) }
     }
+
+    /// The error of the connection or the command, if a host caused the failure.
+    pub(crate) fn remote(&self) -> Option<&RemoteError> {
+        match self {
+            Self::Remote(error) => Some(error),
+            Self::Operation(error) => match &**error {
+                OperationError::Host { source, .. } => Some(source),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
 }
 
 impl From<EtcdError> for CallError {

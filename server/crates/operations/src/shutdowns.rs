@@ -3,7 +3,7 @@
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Condition, Effect, MemberCall, MemberRef, MemberTarget};
-use crate::error::{CallError, OperationError};
+use crate::error::CallError;
 use crate::observe::Observation;
 use crate::plan::{Plan, Warning};
 use futures::future::{Either, join_all, select};
@@ -81,15 +81,6 @@ fn first_refusal(stops: &[Stop<'_>], observation: &Observation, shutdowns: &[Shu
         }
         Some(Check::new(CheckKind::Quorum.name(), &stop.cluster.name, Verdict::Fail, refusal?, ADVICE))
     })
-}
-
-fn is_shutdown(error: &CallError) -> bool {
-    match error {
-        CallError::Operation(error) => {
-            matches!(**error, OperationError::Host { source: RemoteError::ShuttingDown { .. }, .. })
-        }
-        error => matches!(error, CallError::Remote(RemoteError::ShuttingDown { .. })),
-    }
 }
 
 /// What the scheduled shutdowns mean for a plan.
@@ -179,7 +170,7 @@ impl Planner {
         };
 
         match tokio::time::timeout(TIMEOUT + self.pool.distance_allowance(Some(id)), read).await {
-            Ok(Err(error)) if is_shutdown(&error) => Ok(Some(0)),
+            Ok(Err(error)) if matches!(error.remote(), Some(RemoteError::ShuttingDown { .. })) => Ok(Some(0)),
             Ok(result) => result,
             Err(_) => Err("it does not respond to SSH".into()),
         }

@@ -217,6 +217,9 @@ pub struct MemberDiagnosis {
     pub problem: String,
     /// Whether the console tried to connect to the host and failed.
     pub host_unreachable: bool,
+    /// Whether the console can log in to the host, but cannot become root there.
+    #[serde(skip)]
+    pub has_sudo_error: bool,
     /// Whether etcd is running on the host.
     pub running: bool,
     /// Whether etcd has crashed or failed to start, as opposed to being stopped or not started yet.
@@ -271,11 +274,6 @@ impl Tuning {
 impl MemberDiagnosis {
     pub fn has(&self, kind: CauseKind) -> bool {
         self.causes.iter().any(|cause| cause.kind == kind)
-    }
-
-    /// Whether the console can log in to the host, but cannot become root there.
-    pub fn has_sudo_error(&self) -> bool {
-        !self.host_unreachable && self.problem.contains("sudo")
     }
 
     /// etcd itself warns about an offset above one second.

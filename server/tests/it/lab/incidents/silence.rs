@@ -368,3 +368,19 @@ async fn soak_wait_for_a_free_ssh_session_is_not_the_silence_of_a_host() {
         assert_eq!(diagnosis["members"][0]["problem"], "", "{diagnosis:#}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_outage_with_refused_sudo_offers_no_recovery() {
+    let mut cluster = LabCluster::adopt_with_test_key(YAML_LAYOUT).await;
+    // A running console would keep its root shells.
+    cluster.env.app.kill().await;
+    for index in [1, 2] {
+        cluster.exec(index, "systemctl stop etcd; rm /etc/sudoers.d/lab").await;
+    }
+    cluster.env.app.launch().await;
+
+    let is_explained =
+        |finding: &Value| finding["code"] == "no_quorum" && text(&finding["evidence"]).contains("Correct this error");
+    let finding = cluster.wait_for_finding(is_explained).await;
+    assert!(finding["fix"].is_null() && text(&finding["problem"]).contains("sudo"), "{finding}");
+}

@@ -54,7 +54,7 @@ fn outage_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     if let Some(diagnosis) = observed.diagnosis {
         finding = causes::diagnosed_outage_finding(&finding, observed, diagnosis);
         let mut inspected = diagnosis.members.iter();
-        if let Some(member) = inspected.find(|member| member.has_sudo_error() && silent.contains(&member.member))
+        if let Some(member) = inspected.find(|member| member.has_sudo_error && silent.contains(&member.member))
             && (finding.offers(OperationKind::RescueCluster)
                 || (finding.fix.is_none() && finding.cause.is_none_or(CauseKind::is_guess)))
         {
@@ -96,7 +96,7 @@ fn with_sudo_error(mut finding: Finding, member: &MemberDiagnosis) -> Finding {
 
 fn has_answered_ssh(observed: &ClusterObservation<'_>, member: &MemberView) -> bool {
     let diagnosis = observed.diagnosis.and_then(|diagnosis| diagnosis.member(&member_name(member)));
-    diagnosis.is_some_and(|diagnosis| diagnosis.problem.is_empty() || diagnosis.has_sudo_error())
+    diagnosis.is_some_and(|diagnosis| diagnosis.problem.is_empty() || diagnosis.has_sudo_error)
 }
 
 fn describe_silent_majority(observed: &ClusterObservation<'_>, members: &[&MemberView]) -> String {
@@ -148,7 +148,7 @@ fn member_finding(observed: &ClusterObservation<'_>, member: &MemberView) -> Opt
 
     match diagnosis.filter(|diagnosis| !diagnosis.problem.is_empty()) {
         Some(diagnosis) if diagnosis.host_unreachable => finding.explain("Its host is unreachable too."),
-        Some(diagnosis) if diagnosis.has_sudo_error() => finding.explain(&causes::describe_problem(diagnosis)),
+        Some(diagnosis) if diagnosis.has_sudo_error => finding.explain(&causes::describe_problem(diagnosis)),
         Some(diagnosis) if diagnosis.host.is_some() => finding.add_sentence(&causes::describe_problem(diagnosis)),
         _ => {}
     }

@@ -62,8 +62,10 @@ fn kernel_parameters_are_set_back_only_if_nothing_else_changed() {
 
 #[test]
 fn outage_shows_a_sudo_error_and_offers_no_recovery() {
-    let outage = |problem: &str, host_unreachable| {
-        let host = || MemberDiagnosis { problem: problem.into(), host_unreachable, ..Default::default() };
+    let outage = |problem: &str, host_unreachable: bool| {
+        let has_sudo_error = !host_unreachable;
+        let host =
+            || MemberDiagnosis { problem: problem.into(), host_unreachable, has_sudo_error, ..Default::default() };
         let running = MemberDiagnosis { running: true, ..Default::default() };
         Cluster::with_silent_majority()
             .inspected("m1", running)
