@@ -2,6 +2,7 @@
 //! and holds the user's rights at that moment. Only `permit` makes authorization decisions.
 
 use quorate_domain::auth::users::SessionInfo;
+use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::{ClusterRole, Rights, Role, Timestamp, TokenId, UserId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +70,14 @@ impl Actor {
             AuthMethod::Token { name, .. } => token_label(name, &self.name),
             AuthMethod::Cli => "cli".into(),
         }
+    }
+
+    pub(crate) fn lock_owner(&self) -> LockOwner {
+        let token = match &self.auth_method {
+            AuthMethod::Token { name, .. } => Some(name.clone()),
+            AuthMethod::Session | AuthMethod::Cli => None,
+        };
+        LockOwner { user: self.user.clone(), token, job: None }
     }
 
     /// Returns the details that are sent to the browser. Hidden clusters are omitted, including their IDs.

@@ -382,7 +382,7 @@ fn parse_stored_plan(json: &str) -> Result<PlanView, CoreError> {
 
 /// An operator who has locked a host can also end its maintenance.
 fn required_permission(choice: OperationAction, row: &OperationRow, actor: &Actor) -> quorate_domain::Action {
-    let owns_lock = row.kind == OperationKind::MaintainHost.name() && row.actor == actor.label();
+    let owns_lock = row.lock_owner == Some(actor.lock_owner());
     if owns_lock && choice == OperationAction::Proceed {
         quorate_domain::Action::ControlOperations
     } else {

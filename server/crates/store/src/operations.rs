@@ -14,6 +14,7 @@ pub(crate) mod private_plans;
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::operations::{OperationKind, OperationState, Progress};
 use quorate_domain::redaction::HIDDEN;
@@ -80,6 +81,8 @@ pub struct OperationRow {
     /// The cluster's name. Empty if the operation has no cluster.
     pub cluster_name: String,
     pub actor: String,
+    /// `None` unless the operation is a host lock.
+    pub lock_owner: Option<LockOwner>,
     /// The plan with redacted files. Only [`Store::operation`] returns a plan that can be run.
     pub plan_json: String,
     pub view_json: String,
@@ -103,7 +106,8 @@ macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
             "SELECT seq, id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,
-                 step_count, state, reason, steps_done, at_step, soaked, started_at, updated_at FROM operations ",
+                 step_count, state, reason, steps_done, at_step, soaked, started_at, updated_at, lock_owner
+             FROM operations ",
             $tail
         ))
     };
@@ -129,6 +133,7 @@ fn operation_from_row(row: &SqliteRow) -> Result<OperationRow> {
         cluster: row.parsed_opt("cluster")?,
         cluster_name: row.cell("cluster_name")?,
         actor: row.cell("actor")?,
+        lock_owner: row.json("lock_owner")?,
         plan_json: row.cell("plan_json")?,
         view_json: row.cell("view_json")?,
         step_count: row.unsigned("step_count")?,
@@ -323,6 +328,11 @@ impl Tx {
     pub async fn set_soak_result(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
         let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);
         self.execute_on_operation(id, query).await
+    }
+
+    pub async fn set_lock_owner(&mut self, id: &OperationId, owner: &LockOwner) -> Result<()> {
+        let query = sqlx::query("UPDATE operations SET lock_owner = ? WHERE id = ?");
+        self.execute_on_operation(id, query.bind(cells::json("lock_owner", owner)?)).await
     }
 
     pub async fn set_lock_boot_id(&mut self, id: &OperationId, boot_id: &str) -> Result<()> {

@@ -145,6 +145,7 @@ mod tests {
             state: SnapshotState::Good,
             at: NOW,
             actor: "console".into(),
+            is_after_change: false,
             bytes: JsonU64(2048),
             sha256: "00".into(),
             encrypted: false,

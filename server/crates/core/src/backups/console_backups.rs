@@ -34,9 +34,10 @@ const MAX_CLI_BACKUP_DURATION_MILLIS: u64 = 24 * 3_600_000;
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
 #[derive(Clone, Copy)]
-pub(super) struct ScheduledRun {
-    due: Timestamp,
-    next: Option<Timestamp>,
+pub(super) enum Trigger {
+    Request,
+    Change,
+    Schedule { due: Timestamp, next: Option<Timestamp> },
 }
 
 #[quorate_macros::boxed_futures]
@@ -111,7 +112,7 @@ impl Backups {
             None => self.default_vault().await?,
         };
         let draft = AuditDraft::by(permit.actor(), "console.backup", AUDIT_OBJECT);
-        self.run_console_backup(vault, permit.actor().label(), draft, None).await
+        self.run_console_backup(vault, permit.actor().label(), draft, Trigger::Request).await
     }
 
     /// Like `back_up_console`, for the CLI, which identifies the backup storage by name.
@@ -132,7 +133,7 @@ impl Backups {
         })?;
         let actor = Actor::cli();
         let draft = AuditDraft::by(&actor, "console.backup", AUDIT_OBJECT);
-        self.run_console_backup(self.with_current_location(vault).await?, actor.label(), draft, None).await
+        self.run_console_backup(self.with_current_location(vault).await?, actor.label(), draft, Trigger::Request).await
     }
 
     /// Creates a verified copy of the database in the same directory. The caller writes the copy to its destination.
@@ -158,6 +159,7 @@ impl Backups {
             state: SnapshotState::Good,
             at: now,
             actor: actor.label(),
+            is_after_change: false,
             bytes: JsonU64(copy.bytes),
             sha256: copy.sha256.clone(),
             encrypted: false,
@@ -180,7 +182,7 @@ impl Backups {
         vault: VaultRow,
         actor: String,
         draft: AuditDraft,
-        run: Option<ScheduledRun>,
+        trigger: Trigger,
     ) -> Result<ConsoleBackup, CoreError> {
         let (id, now) = (ConsoleBackupId::from_random(self.random()), self.clock.now());
         let encrypted = vault.vault.recipient.is_some();
@@ -191,6 +193,7 @@ impl Backups {
             state: SnapshotState::Taking,
             at: now,
             actor,
+            is_after_change: matches!(trigger, Trigger::Change),
             bytes: JsonU64(0),
             sha256: String::new(),
             encrypted,
@@ -198,8 +201,8 @@ impl Backups {
         };
         let mut tx = self.store.begin().await?;
         tx.insert_console_backup(&backup).await?;
-        if let Some(run) = run {
-            tx.start_scheduled_console_backup(run.due, now, run.next).await?;
+        if let Trigger::Schedule { due, next } = trigger {
+            tx.start_scheduled_console_backup(due, now, next).await?;
         }
         draft.detail(&format!("{} in {}", backup.name, vault.vault.name)).write(&mut tx, now).await?;
         tx.commit().await?;
@@ -333,10 +336,10 @@ impl Backups {
         let Some(schedule) = self.store.console_schedule().await? else { return Ok(()) };
         let Some(due) = schedule.next_at.filter(|due| *due <= now) else { return Ok(()) };
         // Calculate the next run from `now`, so that this one run replaces all missed runs.
-        let run = ScheduledRun { due, next: next_run(&schedule.settings, now) };
+        let trigger = Trigger::Schedule { due, next: next_run(&schedule.settings, now) };
         let vault = self.vault_row(&schedule.settings.vault).await?;
         let draft = AuditDraft::by_console("console.backup", AUDIT_OBJECT);
-        match self.run_console_backup(vault, CONSOLE_ACTOR.to_owned(), draft, Some(run)).await {
+        match self.run_console_backup(vault, CONSOLE_ACTOR.to_owned(), draft, trigger).await {
             // The schedule was changed concurrently.
             Err(CoreError::Store(StoreError::NotFound { .. })) => Ok(()),
             Err(error) => Err(error),

@@ -2,11 +2,12 @@
 
 use crate::audit::{AuditDraft, CONSOLE_ACTOR};
 use crate::backups::Backups;
+use crate::backups::console_backups::Trigger;
 use crate::backups::snapshots::locked;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::VaultId;
-use quorate_domain::backups::console_backup::{ActivityMark, CHANGE_ACTOR, ConsoleSchedule, NewConsoleSchedule};
+use quorate_domain::backups::console_backup::{ActivityMark, ConsoleSchedule, NewConsoleSchedule};
 use quorate_domain::backups::protection::{Asset, Unprotected};
 use quorate_domain::backups::snapshots::{SnapshotState, VaultLocation};
 use quorate_store::{Tx, VaultStatus};
@@ -139,7 +140,8 @@ impl Backups {
 
     pub(super) async fn back_up_after_change(&self, vault: &VaultId) -> Result<(), CoreError> {
         let draft = AuditDraft::by_console("console.backup", "console");
-        self.run_console_backup(self.vault_row(vault).await?, CHANGE_ACTOR.to_owned(), draft, None).await.map(drop)
+        let actor = format!("{CONSOLE_ACTOR}, after a change");
+        self.run_console_backup(self.vault_row(vault).await?, actor, draft, Trigger::Change).await.map(drop)
     }
 
     pub(super) async fn update_unprotected(&self, assets: BTreeMap<String, Asset>) -> Result<(), CoreError> {

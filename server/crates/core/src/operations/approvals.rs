@@ -23,6 +23,7 @@ use quorate_domain::operations::approval::{
     ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, DISABLE_RULE_REQUEST_KIND,
     Decision, normalize_reason,
 };
+use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::operations::plan::PlanView;
 use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Scope};
 use quorate_operations::Plan;
@@ -40,6 +41,12 @@ pub(crate) struct ApprovalContext<'a> {
     requester_access: &'a UserAccess,
     /// The approver's access at the time it was checked.
     approver_access: &'a UserAccess,
+}
+
+impl ApprovalContext<'_> {
+    pub(super) fn lock_owner(&self) -> LockOwner {
+        LockOwner { token: self.requester_access.token_name.clone(), ..self.requester_access.actor.lock_owner() }
+    }
 }
 
 #[quorate_macros::boxed_futures]

@@ -51,6 +51,8 @@ enum Attempt {
 struct Call<'a> {
     permit: RunPermit,
     owner: LockOwner,
+    /// The actor that the lock and its log show.
+    label: String,
     host: HostSummary,
     accept: &'a [RebootRisk],
     deadline: Instant,
@@ -117,7 +119,7 @@ impl Operations {
             return Ok(call.result(None, &[]));
         };
         let is_admin = actor.rights.allows(Action::OverrideOperations, &scope_of(lock.cluster.as_ref()));
-        if !call.owner.may_end(&lock, is_admin) {
+        if !call.owner.may_end(self.operation_row(&lock.id).await?.lock_owner.as_ref(), is_admin) {
             let rule = "Only its owner, or an admin without a job name, can end it";
             return Err(CoreError::conflict(format!("{}. {rule}", describe(&lock))));
         }
@@ -166,20 +168,21 @@ impl Operations {
         let permit =
             self.auth.permit_operation_class(actor, OperationClass::Guarded, scope.unwrap_or(Scope::Global)).await?;
 
-        let owner = LockOwner::new(actor.label(), job).map_err(|reason| Problem::field("job", reason))?;
+        let owner = actor.lock_owner().in_job(job).map_err(|reason| Problem::field("job", reason))?;
+        let label = job.map_or_else(|| actor.label(), |job| format!("{}, job {job}", actor.label()));
         let host = find_host(self.store.hosts().await?, name).ok_or_else(|| CoreError::not_found("host", name))?;
         for cluster in &host.clusters {
             self.authorize_targets(&permit, Some(cluster), &[]).await?;
         }
-        Ok(Call { permit, owner, host, accept, deadline: Instant::now() + REQUEST_TIME })
+        Ok(Call { permit, owner, label, host, accept, deadline: Instant::now() + REQUEST_TIME })
     }
 
     async fn try_begin(&self, call: &Call<'_>) -> Result<Attempt, CoreError> {
         let mut operations = self.operations_around(&call.host).await?;
-        if let Some(other) =
-            operations.iter().find(|operation| !call.is_lock(operation) || !call.owner.holds(operation))
-        {
-            return Ok(Attempt::Blocked(describe(other), POLL_INTERVAL));
+        for other in &operations {
+            if !call.is_lock(other) || self.operation_row(&other.id).await?.lock_owner.as_ref() != Some(&call.owner) {
+                return Ok(Attempt::Blocked(describe(other), POLL_INTERVAL));
+            }
         }
         match operations.last() {
             Some(lock) if lock.steps_done == 0 => return self.prepared(call, &lock.id, &[]).await,
@@ -218,10 +221,10 @@ impl Operations {
             let draft = call.audit("host.begin_maintenance");
             let start = AuthorizedStart {
                 plan,
-                actor: &call.owner.label,
+                actor: &call.label,
                 draft,
                 superseded: Vec::new(),
-                started_by: StartedBy::User,
+                started_by: StartedBy::User(call.owner.clone()),
             };
             self.start_authorized(start).await
         };
@@ -253,7 +256,7 @@ impl Operations {
         action: OperationAction,
     ) -> Result<(), CoreError> {
         let row = self.operation_row(&lock.id).await?;
-        match self.apply_action_as(&row, action, &call.owner.label, call.audit("host.end_maintenance")).await {
+        match self.apply_action_as(&row, action, &call.label, call.audit("host.end_maintenance")).await {
             // A repair has borrowed the lock, or a parallel call came first.
             Err(CoreError::Problem(problem)) if problem.kind == ProblemKind::Conflict => Err(repeat(&problem.title)),
             result => result,

@@ -9,6 +9,7 @@ use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
 use quorate_domain::clusters::HealthReason;
 use quorate_domain::monitoring::diagnosis::MemberExit;
+use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::operations::plan::{Check, CheckKind, PlanView, StartOutcome, StartRequest, Verdict};
 use quorate_domain::operations::{ClaimHolder, OperationAction, OperationKind, OperationParams, Takeover, approval};
 use quorate_domain::unattended::Work;
@@ -21,7 +22,7 @@ pub(crate) enum StartedBy<'a> {
     /// The console, for scheduled or pending work that a user configured earlier.
     Console,
     /// A single user. Rejected if the two-person rule covers the plan.
-    User,
+    User(LockOwner),
     /// A requester and an approver. The request is approved in the same transaction.
     Approval(&'a ApprovalContext<'a>),
 }
@@ -62,8 +63,8 @@ impl Operations {
             return Ok(StartOutcome::Requested { request });
         }
         let draft = AuditDraft::by(actor, "operation.start", &plan.title);
-        let start =
-            AuthorizedStart { plan: &plan, actor: &actor.label(), draft, superseded, started_by: StartedBy::User };
+        let started_by = StartedBy::User(actor.lock_owner());
+        let start = AuthorizedStart { plan: &plan, actor: &actor.label(), draft, superseded, started_by };
         Ok(StartOutcome::Started { operation: self.start_authorized(start).await? })
     }
 
@@ -251,9 +252,9 @@ impl Operations {
             draft.with_same_actor("operation.hand_over", &other.title).detail(&reason).write(&mut tx, now).await?;
             ended.push((other.id, entry, progress));
         }
-        let request = match started_by {
-            StartedBy::Console => None,
-            StartedBy::User => {
+        let (request, owner) = match started_by {
+            StartedBy::Console => (None, None),
+            StartedBy::User(owner) => {
                 if let Some(cluster) = plan.cluster.as_ref().filter(|_| is_under_two_person_rule(plan))
                     && tx.cluster_notes(cluster).await?.two_person_rule
                 {
@@ -263,13 +264,13 @@ impl Operations {
                     );
                     return Err(CoreError::conflict(title));
                 }
-                None
+                (None, Some(owner))
             }
             StartedBy::Approval(approval) => {
                 self.record_approval(&mut tx, approval, Some(&id)).await?;
                 row.approved_by = approval.approver.label();
                 detail = format!("{detail}, approved by {}", row.approved_by);
-                Some(approval.request.id.clone())
+                (Some(approval.request.id.clone()), Some(approval.lock_owner()))
             }
         };
         match tx.insert_operation(&row).await {
@@ -278,6 +279,9 @@ impl Operations {
                 return Err(self.lock_conflict(&holder, &object).await?.into());
             }
             inserted => inserted?,
+        }
+        if let Some(owner) = owner.filter(|_| plan.kind() == Some(OperationKind::MaintainHost)) {
+            tx.set_lock_owner(&id, &owner).await?;
         }
         draft.detail(&detail).write(&mut tx, now).await?;
         if let Some(row) = key_audit {
@@ -382,6 +386,10 @@ mod tests {
     use quorate_domain::operations::{LogKind, OperationState};
     use quorate_operations::plan::{Lane, Step};
 
+    fn by_user() -> StartedBy<'static> {
+        StartedBy::User(crate::actor::Actor::cli().lock_owner())
+    }
+
     fn plan(kind: &str, cluster: &ClusterId) -> Plan {
         Plan {
             kind: kind.into(),
@@ -467,8 +475,7 @@ mod tests {
         assert_eq!(superseded.iter().map(|(row, _)| &row.id).collect::<Vec<_>>(), [&other.id]);
         assert_eq!(console.operations.conflicting_operation(&quorum_recovery, &superseded).await.expect("read"), None);
         let draft = AuditDraft::by_name("bea", "", "operation.start", &quorum_recovery.title);
-        let start =
-            AuthorizedStart { plan: &quorum_recovery, actor: "bea", draft, superseded, started_by: StartedBy::User };
+        let start = AuthorizedStart { plan: &quorum_recovery, actor: "bea", draft, superseded, started_by: by_user() };
         let id = console.operations.start_authorized(start).await.expect("accepted");
         let state = async |id: &OperationId| store.operation(id).await.expect("read").expect("operation exists").state;
         assert_eq!(state(&other.id).await, OperationState::FinishedManually);
@@ -563,7 +570,7 @@ mod tests {
             actor: "ada",
             draft: draft.clone(),
             superseded: Vec::new(),
-            started_by: StartedBy::User,
+            started_by: by_user(),
         };
         let error = console
             .operations

@@ -5,7 +5,7 @@ use crate::support::snapshots::{IDENTITY, local_vault, operation_row};
 use crate::support::{DAY, Fixture, HOUR};
 use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::console_backup::{
-    CHANGE_ACTOR, ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
+    ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
 };
 use quorate_domain::backups::snapshots::{NewVault, SnapshotState};
 use quorate_domain::operations::LogKind;
@@ -22,7 +22,7 @@ impl Fixture<()> {
     /// Omits the backup that saving the schedule takes.
     async fn backups(&self) -> ConsoleBackups {
         let mut all = self.console.backups.console_backups(&self.permit().await).await.unwrap();
-        all.backups.retain(|backup| backup.actor != CHANGE_ACTOR);
+        all.backups.retain(|backup| !backup.is_after_change);
         all
     }
 

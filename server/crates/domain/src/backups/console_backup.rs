@@ -66,6 +66,9 @@ pub struct ConsoleBackup {
     pub at: Timestamp,
     /// Who requested the backup.
     pub actor: String,
+    /// Whether a change in the console caused the backup.
+    #[serde(skip)]
+    pub is_after_change: bool,
     /// File size in bytes.
     pub bytes: JsonU64,
     /// Hex SHA-256 of the file before encryption; empty until the backup succeeds.
@@ -76,8 +79,6 @@ pub struct ConsoleBackup {
     pub problem: String,
 }
 
-/// The actor of a backup that a change caused. Retention depends on this stored value.
-pub const CHANGE_ACTOR: &str = "console, after a change";
 const ALWAYS_KEPT_CHANGE_BACKUPS: usize = 3;
 const BURST_MILLIS: u64 = 3_600_000;
 
@@ -85,7 +86,7 @@ const BURST_MILLIS: u64 = 3_600_000;
 ///
 /// Backups after changes displace only each other. Within a burst, they are thinned to about one per hour.
 pub fn expired_backups(backups: Vec<ConsoleBackup>, keep: usize) -> Vec<ConsoleBackup> {
-    let (changes, regular): (Vec<_>, Vec<_>) = backups.into_iter().partition(|backup| backup.actor == CHANGE_ACTOR);
+    let (changes, regular): (Vec<_>, Vec<_>) = backups.into_iter().partition(|backup| backup.is_after_change);
     let mut expired: Vec<ConsoleBackup> = regular.into_iter().skip(keep).collect();
 
     let mut kept: Vec<Timestamp> = Vec::new();
@@ -234,6 +235,7 @@ mod tests {
             state: if problem.is_empty() { SnapshotState::Good } else { SnapshotState::Failed },
             at: Timestamp(at),
             actor: "console".into(),
+            is_after_change: false,
             bytes: JsonU64(1),
             sha256: String::new(),
             encrypted: false,
@@ -255,7 +257,7 @@ mod tests {
 
     #[test]
     fn burst_of_changes_does_not_displace_older_backups() {
-        let change = |minute: i64| ConsoleBackup { actor: CHANGE_ACTOR.into(), ..backup(minute * 60_000, "") };
+        let change = |minute: i64| ConsoleBackup { is_after_change: true, ..backup(minute * 60_000, "") };
         let mut backups = vec![change(100), backup(120_000, ""), backup(60_000, ""), backup(0, "")];
         for minute in 1000..1040 {
             backups.insert(0, change(minute));

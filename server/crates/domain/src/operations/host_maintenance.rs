@@ -2,7 +2,7 @@
 
 use super::plan::{Check, Verdict};
 use super::{OperationKind, OperationState, OperationSummary};
-use crate::{ClusterId, HostId, OperationId, Timestamp};
+use crate::{ClusterId, HostId, OperationId, Timestamp, UserId};
 use serde::{Deserialize, Serialize};
 
 pub const DEFAULT_WAIT_MINUTES: u32 = 30;
@@ -143,28 +143,24 @@ pub struct HostLock {
     pub warnings: Vec<String>,
 }
 
-/// The caller of a lock's routes. Jobs that share a token are different owners if they have different names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Who holds a host's lock. Jobs that share a token are different owners if they have different names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockOwner {
-    /// The `actor` of this owner's locks. No user or token name contains a comma.
-    pub label: String,
-    is_job: bool,
+    pub user: UserId,
+    /// The token's name, so that a token that replaces it can end the lock.
+    pub token: Option<String>,
+    pub job: Option<String>,
 }
 
 impl LockOwner {
-    pub fn new(actor: String, job: Option<&str>) -> Result<Self, String> {
-        let Some(job) = job else { return Ok(Self { label: actor, is_job: false }) };
-        crate::names::check_name(job)?;
-        Ok(Self { label: format!("{actor}, job {job}"), is_job: true })
-    }
-
-    pub fn holds(&self, lock: &OperationSummary) -> bool {
-        lock.actor == self.label
+    pub fn in_job(self, job: Option<&str>) -> Result<Self, String> {
+        job.map(crate::names::check_name).transpose()?;
+        Ok(Self { job: job.map(str::to_owned), ..self })
     }
 
     /// A named job ends only its own lock, even with an admin's token.
-    pub fn may_end(&self, lock: &OperationSummary, is_admin: bool) -> bool {
-        self.holds(lock) || (is_admin && !self.is_job)
+    pub fn may_end(&self, holder: Option<&Self>, is_admin: bool) -> bool {
+        holder == Some(self) || (is_admin && self.job.is_none())
     }
 }
 
@@ -202,22 +198,26 @@ impl OperationSummary {
 mod tests {
     use super::*;
 
+    fn owner((user, token, job): (u8, Option<&str>, Option<&str>)) -> Result<LockOwner, String> {
+        LockOwner { user: UserId::from_random([user; 10]), token: token.map(str::to_owned), job: None }.in_job(job)
+    }
+
     #[test]
     fn lock_is_ended_by_its_own_job_or_by_an_admin_who_names_no_job() {
-        let callers = [("ci", None), ("ci", Some("a")), ("ci", Some("b")), ("anna", None), ("anna", Some("a"))];
-        let owner = |(actor, job): (&str, Option<&str>)| LockOwner::new(actor.into(), job).expect("a valid name");
+        let ci = Some("ci");
+        let callers = [(1, ci, None), (1, ci, Some("a")), (1, ci, Some("b")), (1, None, None), (2, ci, Some("a"))];
         for holder in callers {
-            let lock = OperationSummary { actor: owner(holder).label, ..crate::fixtures::operation() };
+            let lock = owner(holder).ok();
             for caller in callers {
-                assert_eq!(owner(caller).holds(&lock), caller == holder);
-                assert_eq!(owner(caller).may_end(&lock, false), caller == holder);
-                assert_eq!(owner(caller).may_end(&lock, true), caller == holder || caller.1.is_none());
+                let may_end = |is_admin| owner(caller).expect("a valid name").may_end(lock.as_ref(), is_admin);
+                assert_eq!(may_end(false), caller == holder);
+                assert_eq!(may_end(true), caller == holder || caller.2.is_none());
             }
         }
     }
 
     #[test]
     fn job_name_from_an_unset_variable_is_rejected() {
-        assert!(LockOwner::new("ci".into(), Some("")).is_err());
+        assert!(owner((1, None, Some(""))).is_err());
     }
 }

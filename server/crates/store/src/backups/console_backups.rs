@@ -18,7 +18,8 @@ const MAX_FAILED_OR_UNSTORED_RECORDS: i64 = 20;
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
-            "SELECT id, vault, name, state, at, actor, bytes, sha256, encrypted, problem FROM console_backups ",
+            "SELECT id, vault, name, state, at, actor, after_change, bytes, sha256, encrypted, problem
+             FROM console_backups ",
             $tail
         ))
     };
@@ -32,6 +33,7 @@ fn backup_from_row(row: &SqliteRow) -> Result<ConsoleBackup> {
         state: row.variant("state")?,
         at: row.timestamp("at")?,
         actor: row.cell("actor")?,
+        is_after_change: row.cell("after_change")?,
         bytes: JsonU64(u64::try_from(row.cell::<i64>("bytes")?).unwrap_or_default()),
         sha256: row.cell("sha256")?,
         encrypted: row.cell("encrypted")?,
@@ -108,6 +110,12 @@ impl Tx {
         .bind(new.encrypted)
         .bind(new.problem.as_str());
         self.execute(query, "recording a console backup").await?;
+
+        // The CLI also backs up the database of an earlier release, which lacks this column.
+        if new.is_after_change {
+            let query = sqlx::query("UPDATE console_backups SET after_change = 1 WHERE id = ?").bind(new.id.as_str());
+            self.execute(query, "recording a console backup").await?;
+        }
         Ok(())
     }
 

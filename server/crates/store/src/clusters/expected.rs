@@ -8,7 +8,7 @@ use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx, settings};
 use quorate_domain::clusters::baseline::VolumeChange;
 use quorate_domain::clusters::expected::{Expected, OwnDeletion, OwnOperation, RestoredSnapshot};
-use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::{OperationKind, Replaces};
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::SqlitePool;
@@ -62,25 +62,24 @@ impl Store {
     /// A cluster's operations after the sequence number `after`, oldest first.
     pub async fn own_operations(&self, cluster: &ClusterId, after: i64) -> Result<Vec<OwnOperation>> {
         let query = sqlx::query(
-            "SELECT o.seq AS seq, o.kind AS kind, o.state AS state, o.plan_json -> '$.params' AS params,
-                 s.at AS snapshot_at, s.after_loss AS after_loss
-             FROM operations o LEFT JOIN snapshots s ON o.kind IN ('restore_in_place', 'rescue_cluster')
-                 AND s.id = coalesce(o.plan_json ->> '$.params.snapshot', o.plan_json ->> '$.params.way.snapshot')
-             WHERE o.cluster = ? AND o.seq > ? ORDER BY o.seq",
+            "SELECT seq, kind, state, plan_json -> '$.params' AS params FROM operations
+             WHERE cluster = ? AND seq > ? ORDER BY seq",
         );
 
         let mut operations = Vec::new();
         for row in self.reader().all(query.bind(cluster.as_str()).bind(after), READ_ACTION).await? {
-            if let Some(kind) = OperationKind::parse(row.cell("kind")?) {
-                let (seq, state) = (row.cell("seq")?, state_from_row(&row)?);
-                let snapshot = row.cell::<Option<i64>>("snapshot_at")?.zip(row.cell::<Option<bool>>("after_loss")?);
-                let restores = snapshot.map(|(at, after_loss)| RestoredSnapshot { at: Timestamp(at), after_loss });
+            let Some(kind) = OperationKind::parse(row.cell("kind")?) else { continue };
+            let (seq, state) = (row.cell("seq")?, state_from_row(&row)?);
+            let params = row.cell::<Option<&str>>("params")?.filter(|_| kind.replaces() != Replaces::Nothing);
+            let params = params.and_then(|json| kind.params(&serde_json::from_str(json).ok()?).ok());
 
-                let params = row.cell::<Option<&str>>("params")?.filter(|_| kind.properties().changes_keys);
-                let params = params.and_then(|json| kind.params(&serde_json::from_str(json).ok()?).ok());
-                let deletes = params.and_then(|params| OwnDeletion::of(&params, state));
-                operations.push(OwnOperation { seq, kind, state, restores, deletes });
-            }
+            let snapshot = match params.as_ref().and_then(RestoredSnapshot::id_in) {
+                Some(id) => self.snapshot(id).await?,
+                None => None,
+            };
+            let restores = snapshot.map(|it| RestoredSnapshot { at: it.at, after_loss: it.after_loss });
+            let deletes = params.and_then(|params| OwnDeletion::of(&params, state));
+            operations.push(OwnOperation { seq, kind, state, restores, deletes });
         }
         Ok(operations)
     }

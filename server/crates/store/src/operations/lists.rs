@@ -6,7 +6,7 @@ use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store};
 use quorate_domain::backups::restore_history::{PastRestore, RestoreHistory};
-use quorate_domain::operations::{LogEntry, OperationSummary};
+use quorate_domain::operations::{LogEntry, OperationKind, OperationSummary, Replaces};
 use quorate_domain::{ClusterId, ClusterVisibility, HostId, OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
@@ -161,13 +161,16 @@ impl Store {
                      ELSE (SELECT max(revision) FROM snapshots WHERE cluster = o.cluster AND origin ->> '$.operation' = o.id)
                  END AS replaced
              FROM operations o WHERE cluster = ? AND state IN ('done', 'handed_over')
-                 AND kind IN ('restore_in_place', 'restore_new', 'rescue_cluster', 'return_from_restore')
+                 AND kind IN (SELECT value FROM json_each(?))
                  AND steps_done >= coalesce(plan_json ->> '$.point_of_no_return', 0)
              ORDER BY seq",
         );
 
+        let kinds = OperationKind::ALL.iter().filter(|kind| kind.replaces() == Replaces::Data);
+        let kinds = cells::json("kind", &Vec::from_iter(kinds.map(|kind| kind.name())))?;
+
         let mut restores = Vec::new();
-        for row in self.reader().all(query.bind(cluster.as_str()), READ_ACTION).await? {
+        for row in self.reader().all(query.bind(cluster.as_str()).bind(kinds), READ_ACTION).await? {
             let source = row.cell::<i64>("source")?.unsigned_abs();
             restores.push(PastRestore {
                 token: row.cell("token")?,

@@ -237,7 +237,7 @@ async fn next_backup_removes_the_file_of_a_crashed_backup() {
     assert!(first.path().exists() && second.path().exists(), "a backup in use is kept");
 }
 
-fn backup_record(n: u8, state: SnapshotState, vault: Option<VaultId>) -> ConsoleBackup {
+pub fn backup_record(n: u8, state: SnapshotState, vault: Option<VaultId>) -> ConsoleBackup {
     ConsoleBackup {
         id: ConsoleBackupId::from_random([n; 10]),
         vault,
@@ -245,6 +245,7 @@ fn backup_record(n: u8, state: SnapshotState, vault: Option<VaultId>) -> Console
         state,
         at: Timestamp(i64::from(n)),
         actor: "console".into(),
+        is_after_change: n % 2 == 1,
         bytes: JsonU64(u64::from(n)),
         sha256: "ab".into(),
         encrypted: true,

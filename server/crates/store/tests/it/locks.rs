@@ -2,7 +2,7 @@
 
 use crate::support::{Fixture, assert_not_found, cluster_id, operation, operation_id};
 use quorate_domain::Timestamp;
-use quorate_domain::operations::{LogKind, OperationState};
+use quorate_domain::operations::{LogKind, OperationKind, OperationState};
 use quorate_store::{NewOperation, StoreError};
 
 fn expect_lock_conflict(result: Result<(), StoreError>) -> (String, String) {
@@ -153,4 +153,17 @@ async fn operations_without_a_cluster_or_host_run_one_at_a_time_per_kind() {
     }
     tx.insert_operation(&without_cluster("two", "rotate")).await.unwrap();
     tx.commit().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_kinds_that_take_hosts_down_have_a_maintained_host() {
+    let f = Fixture::new().await;
+    let plan = r#"{"steps": [{"lanes": [{"place": {"host": {"id": "h-aaaa"}}}]}]}"#;
+    for (index, kind) in OperationKind::ALL.iter().enumerate() {
+        let name = format!("n{index}");
+        let new = NewOperation { kind: kind.name().into(), plan_json: plan.into(), ..operation(&name, &name, &[]) };
+        f.insert_operation(&new).await;
+        let summary = f.store.operation_summary(&new.id).await.unwrap().unwrap();
+        assert_eq!(summary.maintained_host.is_some(), kind.takes_hosts_down(), "{kind:?}");
+    }
 }

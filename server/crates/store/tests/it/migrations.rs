@@ -2,14 +2,16 @@
 
 use crate::support::{database_at_schema, migrated_store, open, raw};
 use quorate_domain::auth::users::UserKind;
-use quorate_domain::backups::snapshots::Drill;
+use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotState};
+use quorate_domain::clusters::expected::RestoredSnapshot;
 use quorate_domain::hosts::Contact;
 use quorate_domain::hosts::history::HistoryCursor;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::changes::{Fact, FactKind, Health, Reading, Topic};
 use quorate_domain::operations::OperationState;
-use quorate_domain::{ClusterVisibility, Role, Timestamp};
-use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError};
+use quorate_domain::operations::host_maintenance::LockOwner;
+use quorate_domain::{ClusterVisibility, Role, Timestamp, fixtures};
+use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError, VaultRow};
 use sqlx::Connection;
 
 /// Rows as the first release wrote them. They are literal SQL, so that changes to the code cannot affect them.
@@ -420,4 +422,74 @@ async fn migrated_profile_has_kinds_and_reports_only_real_changes() {
         Vec::from_iter(differences.facts.iter().map(|fact| (fact.name.as_str(), fact.kind, fact.before.is_some())));
     assert_eq!(found, [("TimeoutStartSec", FactKind::Timeout, false), ("wal-dir", FactKind::DataLocation, true)]);
     assert_eq!(differences.unchanged, [] as [Topic; 0]);
+}
+
+/// The schema of release 0.7.0.
+const SCHEMA_0_7: i64 = 57;
+
+#[tokio::test]
+async fn migrated_locks_keep_their_owners() {
+    let rows = "INSERT INTO users (id, name, role, state, auth_epoch, created_at)
+            VALUES ('u-anna', 'anna', 'operator', 'active', 1, 1), ('u-hanna', 'hanna', 'operator', 'active', 1, 1);
+        INSERT INTO operations (id, kind, kind_version, class, title, cluster_name, actor, plan_json, view_json,
+            step_count, state, started_at, updated_at)
+            SELECT column1, column2, 1, 'guarded', 'Lock', column1, column3, '{}', '{}', 3, 'waiting', 1, 1 FROM (VALUES
+                ('op-aaaa', 'maintain_host', 'anna'), ('op-bbbb', 'maintain_host', 'token:anna (hanna)'),
+                ('op-cccc', 'maintain_host', 'token:ci (anna), job patch-7'), ('op-dddd', 'maintain_host', 'deleted'),
+                ('op-eeee', 'reboot_hosts', 'anna'));";
+    let (_dir, store) = migrated_store(SCHEMA_0_7, rows).await;
+
+    let owner = |user: &str, token: Option<&str>, job| {
+        LockOwner { user: user.parse().unwrap(), token: token.map(str::to_owned), job: None }.in_job(job).ok()
+    };
+    let owners = Vec::from_iter(store.unfinished_operations().await.unwrap().into_iter().map(|row| row.lock_owner));
+    let job = owner("u-anna", Some("ci"), Some("patch-7"));
+    assert_eq!(owners, [owner("u-anna", None, None), owner("u-hanna", Some("anna"), None), job, None, None]);
+}
+
+#[tokio::test]
+async fn migrated_console_backups_keep_their_retention() {
+    let rows = "INSERT INTO console_backups VALUES
+        ('cb-aaaa', NULL, 'a.db', 'good', 2, 'console, after a change', 1, 'ab', 0, ''),
+        ('cb-bbbb', NULL, 'b.db', 'good', 1, 'console', 1, 'ab', 0, '');";
+    let (_dir, store) = migrated_store(SCHEMA_0_7, rows).await;
+    let backups = store.console_backups(9).await.unwrap();
+    assert_eq!(Vec::from_iter(backups.iter().map(|backup| backup.is_after_change)), [true, false]);
+}
+
+#[tokio::test]
+async fn backup_before_an_upgrade_is_recorded_in_the_old_schema() {
+    let (dir, key, conn) = database_at_schema(SCHEMA_0_7).await;
+    conn.close().await.unwrap();
+    let backup = crate::database_backup::backup_record(2, SnapshotState::Good, None);
+
+    let unmigrated = Store::open_without_migrating(dir.path(), key).await.unwrap();
+    let mut tx = unmigrated.begin().await.unwrap();
+    tx.insert_console_backup(&backup).await.unwrap();
+    tx.finish_console_backup(&backup).await.unwrap();
+    tx.commit().await.unwrap();
+    unmigrated.close().await;
+    assert_eq!(open(dir.path()).await.console_backups(9).await.unwrap(), [backup]);
+}
+
+#[tokio::test]
+async fn restores_of_an_earlier_release_name_their_snapshots() {
+    let rows = r#"INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json,
+            view_json, step_count, state, started_at, updated_at)
+        SELECT column1, column2, 1, 'dangerous', 'Restore', 'c-demo', 'demo', 'anna',
+            json_object('params', json_set(column3, '$.cluster', 'c-demo')), '{}', 1, 'done', 1, 1
+        FROM (VALUES ('op-aaaa', 'restore_in_place', '{"snapshot": "sn-aaaa", "token": "t"}'),
+            ('op-bbbb', 'rescue_cluster', '{"way": {"from": "snapshot", "snapshot": "sn-aaaa"}, "left_out": []}'),
+            ('op-cccc', 'rescue_cluster', '{"way": {"from": "survivor", "host": "h-aaaa"}}'));"#;
+    let (id, vault) = ("sn-aaaa".parse().unwrap(), fixtures::vault().id);
+    let snapshot = Snapshot { id, vault, after_loss: true, ..fixtures::snapshot() };
+    let (_dir, store) = migrated_store(SCHEMA_0_7, rows).await;
+    let mut tx = store.begin().await.unwrap();
+    tx.insert_vault(&VaultRow { vault: fixtures::vault(), secret: None, identity: None }).await.unwrap();
+    tx.insert_snapshot(&snapshot).await.unwrap();
+    tx.commit().await.unwrap();
+
+    let operations = store.own_operations(&"c-demo".parse().unwrap(), 0).await.unwrap();
+    let restored = Some(RestoredSnapshot { at: snapshot.at, after_loss: true });
+    assert_eq!(Vec::from_iter(operations.iter().map(|own| own.restores)), [restored, restored, None]);
 }

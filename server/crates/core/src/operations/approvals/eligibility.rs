@@ -19,6 +19,7 @@ pub(crate) struct UserAccess {
     /// The actor's name in audit records.
     label: String,
     token: Option<TokenId>,
+    pub(super) token_name: Option<String>,
     epoch: i64,
     /// Only the identity and rights are meaningful, not the authentication method.
     pub(super) actor: Actor,
@@ -111,7 +112,7 @@ impl Operations {
         if user.state != UserState::Active {
             return Ok(Err(format!("{label} can no longer log in")));
         }
-        let mut rights = self.auth.rights_of(&user).await?;
+        let (mut rights, mut token_name) = (self.auth.rights_of(&user).await?, None);
         if let Some(token) = token {
             let now = self.clock.now();
             let row = self.store.token(token).await?.filter(|row| InactiveReason::of(row, &user, now).is_none());
@@ -119,10 +120,11 @@ impl Operations {
                 return Ok(Err(format!("The API token of {label} was revoked or has expired")));
             };
             rights = Rights { token: Some(row.scope()), ..rights };
+            token_name = Some(row.name);
         }
         let (label, token, epoch) = (label.to_owned(), token.cloned(), user.auth_epoch);
         let actor = Actor { user: user.id, name: user.name, rights, auth_method: AuthMethod::Session, ..Actor::cli() };
-        Ok(Ok(UserAccess { label, token, epoch, actor }))
+        Ok(Ok(UserAccess { label, token, token_name, epoch, actor }))
     }
 
     /// Fails if the access of either user has changed since it was checked. Call it inside a write transaction, which

@@ -1,10 +1,10 @@
 //! The changes that the console makes itself, which are no losses.
 
 use super::data::Witness;
-use crate::Timestamp;
 use crate::json_u64::JsonU64;
 use crate::keys::Key;
 use crate::operations::{OperationKind as Kind, OperationParams as Params, OperationState, Replaces};
+use crate::{SnapshotId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -22,6 +22,14 @@ pub struct OwnOperation {
 pub struct RestoredSnapshot {
     pub at: Timestamp,
     pub after_loss: bool,
+}
+
+impl RestoredSnapshot {
+    /// The snapshot that replaces the data of an existing cluster.
+    pub fn id_in(params: &Params) -> Option<&SnapshotId> {
+        let kind = params.kind();
+        params.references().snapshot.filter(|_| kind.replaces() == Replaces::Data && kind != Kind::RestoreNew)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
