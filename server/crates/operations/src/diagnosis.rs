@@ -132,12 +132,12 @@ impl Planner {
         let symptoms = Symptoms::of(record, view);
         // An operation changes the files on purpose, and runs its own trials.
         let inspection = self.inspect_with_trials(record, &symptoms, view.operation.is_none() || is_paused);
-        let (members, console) = tokio::join!(inspection, self.check_console_login(record, view));
+        let (mut members, console) = tokio::join!(inspection, self.check_console_login(record, view));
         // A probe without a response does not show that a rejected login works again.
         let console =
             console.unwrap_or_else(|_| previous?.console.clone().filter(|cause| cause.kind == CauseKind::Login));
 
-        let readings = self.readings(record, view, &members, request).await;
+        let readings = self.readings(record, view, &mut members, request).await;
 
         // The inputs of a healthy fleet would only take memory.
         let inspected = InspectedCluster(members);

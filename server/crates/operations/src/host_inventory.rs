@@ -1,5 +1,6 @@
 //! Reads a member's host in one command, with a sampler for each subject. A member's profile, its baseline, the checks
-//! before a reboot and the firewall steps all select their subjects from here. Changes nothing.
+//! before a reboot and the firewall steps all select their subjects from here, and a diagnosis adds some to its probe.
+//! Changes nothing.
 
 pub(crate) mod configuration;
 mod files;
@@ -8,6 +9,7 @@ mod mounts;
 mod network;
 mod process;
 mod redactor;
+mod sockets;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -30,6 +32,7 @@ const AUTOSTART: &str = include_str!("host_inventory/autostart.sh");
 const FIREWALL: &str = include_str!("host_inventory/firewall.sh");
 const HOST: &str = include_str!("host_inventory/host.sh");
 const MOUNTS: &str = include_str!("host_inventory/mounts.sh");
+const SOCKETS: &str = include_str!("host_inventory/sockets.sh");
 
 /// A script, and the sampler in it.
 #[derive(Clone, Copy)]
@@ -39,11 +42,14 @@ impl Subject {
     /// The host's installation and boot, and the file systems under the member's data.
     pub const VOLUMES: Self = Self(MOUNTS, "sample_volumes");
     pub const BOOT_MOUNTS: Self = Self(MOUNTS, "sample_boot_mounts");
+    /// The addresses that a process can bind, and the ports that are taken.
+    pub const SOCKETS: Self = Self(SOCKETS, "sample_sockets");
     pub const AUTOSTART: Self = Self(AUTOSTART, "sample_autostart");
     /// The firewall's present rules, and the clients that are connected.
     pub const ACTIVE_RULES: Self = Self(FIREWALL, "sample_active_rules");
     /// The rules that a boot loads.
     pub const SAVED_RULES: Self = Self(FIREWALL, "sample_saved_rules");
+    const KERNEL_RULES: Self = Self(FIREWALL, "sample_kernel_rules");
     pub const UFW: Self = Self(FIREWALL, "sample_ufw");
     pub const FIREWALLD: Self = Self(FIREWALL, "sample_firewalld");
 
@@ -56,7 +62,7 @@ impl Subject {
         Self(HOST, "sample_network"),
         Self(HOST, "sample_names"),
         Self(MOUNTS, "sample_mounts"),
-        Self(FIREWALL, "sample_kernel_rules"),
+        Self::KERNEL_RULES,
     ];
 }
 
@@ -140,7 +146,7 @@ pub(crate) fn directories(member: &ClusterMemberRecord, config: Option<&MemberCo
 /// The output of some samplers. Each subject has its own module, which turns the output into types.
 pub(crate) struct HostInventory {
     scope: Scope,
-    records: Vec<(String, String)>,
+    pub records: Vec<(String, String)>,
 }
 
 impl HostInventory {
@@ -154,7 +160,7 @@ impl HostInventory {
         Ok(Self::parse(scope, &output.text()))
     }
 
-    fn parse(scope: Scope, text: &str) -> Self {
+    pub fn parse(scope: Scope, text: &str) -> Self {
         let records = text.split('\0').filter_map(|record| record.split_once('='));
         Self { scope, records: records.map(|(key, value)| (key.to_owned(), value.to_owned())).collect() }
     }
@@ -179,15 +185,15 @@ impl HostInventory {
         }
     }
 
-    fn all(&self, key: &'static str) -> impl Iterator<Item = &str> {
+    pub fn all(&self, key: &'static str) -> impl Iterator<Item = &str> {
         self.records.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
     }
 
-    fn has(&self, key: &'static str) -> bool {
+    pub fn has(&self, key: &'static str) -> bool {
         self.all(key).next().is_some()
     }
 
-    fn get(&self, key: &'static str) -> &str {
+    pub fn get(&self, key: &'static str) -> &str {
         self.all(key).next().unwrap_or_default()
     }
 

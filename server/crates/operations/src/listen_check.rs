@@ -3,14 +3,16 @@
 
 use crate::config::MemberConfig;
 use crate::error::CallError;
+use crate::host_inventory::{HostInventory, Scope, Subject};
 use quorate_domain::names::split_url;
-use quorate_remote::{Command, Host};
+use quorate_remote::Host;
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 pub(crate) const SETTINGS: [&str; 2] = ["listen-metrics-urls", "listen-client-http-urls"];
 pub(crate) const ADVICE: &str = "Free the port, or use an address and a port that are available on every member's host";
 
-const SCRIPT: &str = "ss -Hltnp && ip -o address";
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why etcd could not listen on `host`. The process `replaced_pid` stops first, so its ports count as free.
 pub(crate) async fn conflict(
@@ -23,29 +25,29 @@ pub(crate) async fn conflict(
         return Ok(None);
     }
 
-    let output = host.run_ok(Command::new(["/bin/sh", "-c", SCRIPT]).root()).await?;
+    let inventory = HostInventory::read(host, Scope::default(), &[Subject::SOCKETS], TIMEOUT).await?;
+    if inventory.has("no_sockets") {
+        return Err("ss or ip is not installed, or has failed".into());
+    }
     Ok(lists.iter().find_map(|(name, list)| {
-        let reason = list.split(',').find_map(|url| bind_error(url.trim(), &output.text(), replaced_pid))?;
+        let reason = list.split(',').find_map(|url| bind_error(url.trim(), &inventory, replaced_pid))?;
         Some(format!("{name} cannot be used, because {reason}"))
     }))
 }
 
-/// `network` is the output of [`SCRIPT`].
-fn bind_error(url: &str, network: &str, replaced_pid: Option<u32>) -> Option<String> {
+fn bind_error(url: &str, inventory: &HostInventory, replaced_pid: Option<u32>) -> Option<String> {
     let (address, port) = split_url(url).ok().filter(|_| url.starts_with("http"))?;
-    let ip = parse_address(&address)?;
-    if !ip.is_loopback() && !ip.is_unspecified() && !network.split([' ', '/']).any(|word| word.parse() == Ok(ip)) {
+    let (ip, bindable) = (parse_address(&address)?, inventory.bindable_addresses());
+    if !(ip.is_loopback() || ip.is_unspecified() || bindable.is_empty() || bindable.contains(&ip)) {
         return Some(format!("the host does not have the address {ip}"));
     }
 
-    let is_replaced = |line: &str| replaced_pid.is_some_and(|pid| line.contains(&format!("pid={pid},")));
-    network.lines().filter(|line| line.starts_with("LISTEN") && !is_replaced(line)).find_map(|line| {
-        let other = line.split_whitespace().nth(3)?.strip_suffix(&format!(":{port}"))?;
-        // ss prints a wildcard of both IP versions as `*`. A wildcard of etcd always covers both.
-        let covers = |other: IpAddr| other == ip || (other.is_unspecified() && other.is_ipv4() == ip.is_ipv4());
-        let overlaps = ip.is_unspecified() || other == "*" || parse_address(other).is_some_and(covers);
-        overlaps.then(|| format!("{} is using port {port}", line.split('"').nth(1).unwrap_or("another process")))
-    })
+    // ss prints a wildcard of both IP versions as `*`. A wildcard of etcd always covers both.
+    let covers = |other: IpAddr| other == ip || (other.is_unspecified() && other.is_ipv4() == ip.is_ipv4());
+    let overlaps = |other: &str| ip.is_unspecified() || other == "*" || parse_address(other).is_some_and(covers);
+    let [_, others] = inventory.listeners(replaced_pid.unwrap_or(0));
+    let other = others.iter().find(|other| other.port == port && overlaps(&other.address))?;
+    Some(format!("{} is using port {port}", other.process))
 }
 
 fn parse_address(text: &str) -> Option<IpAddr> {
@@ -59,15 +61,16 @@ fn parse_address(text: &str) -> Option<IpAddr> {
 mod tests {
     use super::*;
 
-    const NETWORK: &str = r#"LISTEN 0 4096 127.0.0.1:2381 0.0.0.0:* users:(("etcd",pid=7,fd=9))
+    const LISTENERS: &str = r#"LISTEN 0 4096 127.0.0.1:2381 0.0.0.0:* users:(("etcd",pid=7,fd=9))
 LISTEN 0 4096 *:9100 *:* users:(("node_exporter",pid=71,fd=3))
 LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=8,fd=3))
 LISTEN 0 50 [::ffff:127.0.0.1]:8080 *:* users:(("java",pid=9,fd=3))
-LISTEN 0 4096 127.0.0.53%lo:53 0.0.0.0:*
-2: eth0    inet 10.0.0.11/24 scope global eth0"#;
+LISTEN 0 4096 127.0.0.53%lo:53 0.0.0.0:*"#;
 
     #[test]
     fn listener_needs_an_address_of_the_host_and_a_port_that_is_free_there() {
+        let output = format!("listeners={LISTENERS}\0bindable=2: eth0    inet 10.0.0.11/24 scope global eth0");
+        let host = HostInventory::parse(Scope::default(), &output);
         for (endpoint, expected) in [
             ("10.0.0.11:9100", Some("node_exporter is using port 9100")),
             ("10.0.0.11:22", Some("sshd is using port 22")),
@@ -79,8 +82,11 @@ LISTEN 0 4096 127.0.0.53%lo:53 0.0.0.0:*
             ("0.0.0.0:100", None),
             ("0.0.0.0:2381", None),
         ] {
-            assert_eq!(bind_error(&format!("http://{endpoint}"), NETWORK, Some(7)).as_deref(), expected, "{endpoint}");
+            assert_eq!(bind_error(&format!("http://{endpoint}"), &host, Some(7)).as_deref(), expected, "{endpoint}");
         }
-        assert_eq!(bind_error("http://0.0.0.0:2381", NETWORK, None).as_deref(), Some("etcd is using port 2381"));
+        assert_eq!(bind_error("http://0.0.0.0:2381", &host, None).as_deref(), Some("etcd is using port 2381"));
+
+        let with_nonlocal_bind = HostInventory::parse(Scope::default(), "listeners=");
+        assert_eq!(bind_error("http://10.0.0.1:2381", &with_nonlocal_bind, None), None);
     }
 }

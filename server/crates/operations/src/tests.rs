@@ -9,10 +9,10 @@ const ORDER: &[&str] = &[
     "turns error shell recovery host_watch addresses effect service survivor route plan open_clients steps config",
     "file_set retire rescue durability",
     // The planner, and what it reads from clusters and hosts.
-    "context quorum_probe listen_check observe certificates capabilities bulk former_members consistency managed_by",
-    "provision shutdowns discover membership",
+    "context quorum_probe observe certificates capabilities bulk former_members consistency managed_by",
+    "host_inventory listen_check provision shutdowns discover membership",
     // Diagnosis.
-    "host_inventory diagnosis proven revert reversions",
+    "diagnosis proven revert reversions",
     // The parts that several kinds share.
     "space upgrade_clients patroni host_maintenance restoring firewall needs leftovers shared_files zones",
     // Showing and running plans.

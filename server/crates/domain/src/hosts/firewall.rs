@@ -7,6 +7,7 @@ mod syntax;
 pub use managers::BLOCKLISTS;
 pub use syntax::{Rule, Ruleset};
 
+use crate::monitoring::diagnosis::FirewallTool;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -102,6 +103,28 @@ impl Ruleset {
         let mut access = PortAccess { port, users, ..PortAccess::default() };
         self.rules.iter().filter(|rule| rule.is_decisive).for_each(|rule| access.add(rule));
         access
+    }
+
+    /// The tool whose chains drop incoming packets of the `family`, which is `ip` or `ip6`.
+    pub fn dropping_tool(mut self, family: &str) -> Option<FirewallTool> {
+        let mut reached = vec!["INPUT".to_owned()];
+        while let Some(name) = reached.pop() {
+            let chain = self.chains.remove(&[family.into(), "*filter".into(), name]).unwrap_or_default();
+            if chain.drops {
+                return Some(FirewallTool::Iptables);
+            }
+            reached.extend(chain.targets);
+        }
+
+        // nft parses its arguments again, so quoting for the shell is not enough.
+        let is_plain = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
+        self.chains.retain(|key, chain| {
+            chain.has_input_hook
+                && chain.drops
+                && [family, "inet"].contains(&key[0].as_str())
+                && key.iter().all(is_plain)
+        });
+        (!self.chains.is_empty()).then(|| FirewallTool::Nftables(self.chains.into_keys().collect()))
     }
 }
 

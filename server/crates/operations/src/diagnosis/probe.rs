@@ -4,11 +4,12 @@ mod output;
 mod owner;
 
 use super::trial::{RunningMember, files_in, log_files};
-use super::{data_users, links, log_lines, quotable};
+use super::{data_users, log_lines, quotable};
 use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::settings;
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
 use crate::error::CallError;
+use crate::host_inventory::{HostInventory, Scope};
 use crate::service::{self, ServiceStatus};
 use crate::survivor::{self, DataDirState};
 pub(super) use output::ProbeOutput;
@@ -27,7 +28,12 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const PROBE_SCRIPT: &str = concat!(include_str!("member.sh"), include_str!("probe.sh"));
+const PROBE_SCRIPT: &str = concat!(
+    include_str!("member.sh"),
+    include_str!("../host_inventory/mounts.sh"),
+    include_str!("../host_inventory/sockets.sh"),
+    include_str!("probe.sh")
+);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of log lines to read: enough for a panic with its stack trace, and the start that follows it.
 pub(crate) const LOG_LINES: u32 = 200;
@@ -116,7 +122,7 @@ pub(super) async fn read(
     let sent = console_time();
     let probe = async { (host.run_ok(command(member, config.as_ref().ok(), &status)).await, console_time()) };
     let ((output, received), tls) = tokio::join!(probe, read_tls);
-    let probe_output = ProbeOutput::parse(&output?.text());
+    let probe_output = ProbeOutput(HostInventory::parse(Scope::default(), &output?.text()));
 
     let pid: Option<u32> = probe_output.get("pid").parse().ok();
     let uptime = probe_output.uptime_seconds().unwrap_or(f64::MAX);
@@ -172,11 +178,11 @@ pub(super) async fn read(
         hold: status.held.then(|| service.hold_path()),
         running: is_running.then(|| process(&probe_output)),
         next: next.map_err(Clone::clone),
-        addresses: if has_own_network { Vec::new() } else { probe_output.addresses() },
+        addresses: if has_own_network { Vec::new() } else { probe_output.bindable_addresses() },
         // The engine's proxy listens for a running container.
         listeners: match has_own_network || (is_running && member.layout.is_containerized()) {
             true => Vec::new(),
-            false => probe_output.listeners(pid.unwrap_or(status.pid)),
+            false => probe_output.foreign_listeners(pid.unwrap_or(status.pid)),
         },
         disk: probe_output.disk(),
         data: None,
@@ -187,7 +193,7 @@ pub(super) async fn read(
         failure: probe_output.unit_failure(is_restarting),
         unverified,
         link_faults: Vec::new(),
-        firewall: if down && is_running { Box::pin(links::firewall::read(host, member)).await } else { None },
+        firewall: None,
     };
     if let Ok(config) = &config {
         Box::pin(owner::add_units(host, config, &mut inspection.listeners)).await;
@@ -354,7 +360,7 @@ fn running_member(
 
 fn process(probe_output: &ProbeOutput) -> EtcdProcess {
     let arguments: Vec<String> = probe_output.all("argument").map(str::to_owned).collect();
-    let settings = process_settings(&arguments, &probe_output.0.iter().cloned().collect(), None);
+    let settings = process_settings(&arguments, &probe_output.records.iter().cloned().collect(), None);
     let db = probe_output.get("db");
     EtcdProcess {
         version: probe_output.version(if probe_output.has("same_binary") { "installed" } else { "running" }),

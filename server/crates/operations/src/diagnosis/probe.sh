@@ -1,18 +1,18 @@
 #!/bin/sh
 # Prints NUL-terminated key=value records about a member's process and its next start. Changes nothing.
-# Follows member.sh. Arguments: the unit and the binary, then triples of a kind, a path on the host and the same path in
-# the unit. The first two triples are the data and WAL directories. The other kinds are `watch` (only its change time
+# Follows member.sh and the inventory's samplers of mounts and sockets.
+# Arguments: the unit and the binary, then triples of a kind, a path on the host and the same path in the unit.
+# The first two triples are the data and WAL directories. The other kinds are `watch` (only its change time
 # matters), `file` (etcd must read it), `key` (the key of the preceding file) and `log` (etcd appends to it).
 # The kinds `program`, `directory`, `path` and `group` name what systemd needs to start the unit.
 # Input: the unit's value of ETCD_UNSUPPORTED_ARCH, without which etcd does not run on some architectures.
 # shellcheck disable=SC2154,SC3013,SC2016 # See member.sh. Quoted scripts expand their own arguments.
+key() { printf '\000%s=' "$1"; }
 say() { printf '%s=%s\000' "$1" "$2"; }
 unit=$1 binary=$2 data=$4 unit_data=$5 wal=$7 unit_wal=$8
 shift 8
 read -r ETCD_UNSUPPORTED_ARCH
 export ETCD_UNSUPPORTED_ARCH
-nl='
-'
 
 # etcd is the process that has a database open. Shells and other wrappers can be above it.
 find_etcd() {
@@ -42,7 +42,7 @@ say now "$(date +%s.%N)"
 if [ "$pid" != 0 ] && find_etcd "$pid"; then
   say pid "$pid"
   say db "$db_path"
-  say same_wal "$same_wal"
+  [ -z "$same_wal" ] || say same_wal "$same_wal"
   [ ! "$db" -ef "$data/member/snap/db" ] || say same_db yes
   # The start of a new process is the present on the clock of etcd's start. In an LXC guest, /proc/uptime is not.
   say starts "$(cat "/proc/$pid/stat" /proc/self/stat)"
@@ -171,30 +171,13 @@ if [ -n "$unit" ] && state=$(systemctl show --property=SubState --value -- "$uni
   case $limit:$ending in infinity:*) ;; *[Ss]'tart operation timed out'*) say start_timeout "$limit" ;; esac
 fi 2>/dev/null
 
-# systemd also tracks the mounts that it did not make.
-[ "$pid" != 0 ] || [ -z "$unit" ] || for path in "$data" "$wal"; do
-  started=$(systemctl show --property=ExecMainStartTimestampMonotonic --value -- "$unit")
-  mounted=$(systemctl show --property=ActiveEnterTimestampMonotonic --value -- "$(findmnt -fno TARGET --target "$path")")
-  [ "$started" -gt 0 ] && [ "$mounted" -gt "$started" ] && say mounted_since_start yes
-done 2>/dev/null
-
 if command -v selinuxenabled >/dev/null && selinuxenabled; then
   say denials "$({ tail -n 5000 /var/log/audit/audit.log || journalctl --dmesg --lines=5000 --output=cat; } 2>/dev/null |
     grep 'avc: *denied.*etcd.*permissive=0' | tail -n 1)"
 fi
 
-read -r nonlocal_bind </proc/sys/net/ipv4/ip_nonlocal_bind
-[ "$nonlocal_bind" = 1 ] || say addresses "$(ip -o address)"
-say listeners "$(ss -Hltnp)"
-
-while [ ! -e "$data/" ] && [ "$data" != "${data%/*}" ]; do data=${data%/*}; done
-mount=$(stat -c %m -- "$data/.")
-read -r blocks size inodes free_inodes <<END
-$(stat -f -c '%a %S %c %d' -- "$data/.")
-END
-say mount "$mount"
-say free $((blocks * size))
-[ "$inodes" = 0 ] || say inodes "$free_inodes"
-[ -w "$data/" ] || say read_only yes
-[ $((blocks * size)) -gt 67108864 ] ||
-  say largest "$(timeout 3 find "$mount" -xdev -type f -size +1M -printf '%s %p\n' 2>/dev/null | sort -rn | head -n 3)"
+{
+  sample_sockets
+  sample_disk
+  [ "$pid" != 0 ] || [ -z "$unit" ] || sample_mount_times
+} 2>/dev/null

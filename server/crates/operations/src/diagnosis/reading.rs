@@ -2,7 +2,7 @@
 //! The host's inventory and the log cost commands, and are read only as far as those records need them.
 
 use super::probe::opened_paths;
-use super::{InspectedHost, InspectedMember, REQUEST_TIMEOUT, log_lines};
+use super::{InspectedHost, InspectedMember, REQUEST_TIMEOUT, links, log_lines};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::host_inventory::{HostInventory, Redactor, Scope, Subject, TOPICS, configuration, of_kind};
@@ -34,12 +34,13 @@ pub struct ReadingRequest<'a> {
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    /// The readings of the members whose hosts were inspected.
+    /// The readings of the members whose hosts were inspected. Also adds the firewall to the inspection of a member
+    /// that runs but is down.
     pub(super) async fn readings(
         &self,
         record: &ClusterRecord,
         view: &ClusterView,
-        members: &[InspectedMember],
+        members: &mut [InspectedMember],
         request: &ReadingRequest<'_>,
     ) -> BTreeMap<String, Reading> {
         if members.iter().all(|member| member.host.is_none()) {
@@ -47,7 +48,7 @@ impl Planner {
         }
 
         let redactor = Redactor(request.fingerprint);
-        let readings: Vec<_> = members.iter().map(|member| self.reading(record, view, member, request)).collect();
+        let readings: Vec<_> = members.iter_mut().map(|member| self.reading(record, view, member, request)).collect();
         let (readings, auth) =
             tokio::join!(join_hosts(readings), timeout(REQUEST_TIMEOUT, self.auth_status(record, view)));
 
@@ -87,7 +88,7 @@ impl Planner {
         &self,
         record: &ClusterRecord,
         view: &ClusterView,
-        member: &InspectedMember,
+        member: &mut InspectedMember,
         request: &ReadingRequest<'_>,
     ) -> Option<(String, Reading)> {
         let (name, inspected, redactor) = (&member.record.name, member.host.as_ref()?, Redactor(request.fingerprint));
@@ -128,7 +129,11 @@ impl Planner {
                 Err(_) => reading.unread.extend(TOPICS),
             }
         }
-        if is_baseline {
+        if health == Health::Down && member.diagnosis.running {
+            let rules = inventory.ok().and_then(|inventory| inventory.kernel_rules());
+            let firewall = Box::pin(links::firewall::read(connection, &member.record, rules)).await;
+            member.diagnosis.input.as_mut()?.inspection.firewall = firewall;
+        } else if is_baseline {
             let update = async { self.record_healthy(record, &member.record, inventory?.volumes()?).await };
             if let Err(error) = update.await {
                 tracing::warn!(cluster = record.name, %error, "cannot record a member's file systems");

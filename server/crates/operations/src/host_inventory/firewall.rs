@@ -3,16 +3,29 @@
 use super::redactor::{Facts, optional};
 #[cfg(test)]
 use super::tests::changes;
-use super::{HostInventory, Redactor};
+use super::{HostInventory, Redactor, Scope, Subject};
 use quorate_domain::hosts::firewall::{PortAccess, Rule, Ruleset};
 use quorate_domain::monitoring::changes::MISSING;
+use quorate_remote::Host;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// `firewall.sh` cuts its output here.
 const MAX_LINES: usize = 10_000;
 
 impl HostInventory {
+    pub async fn read_kernel_rules(host: &Host, timeout: Duration) -> Option<Ruleset> {
+        // Without any host, the sampler would print all elements of large sets.
+        let scope = Scope { hosts: ["localhost".into()].into(), ..Scope::default() };
+        Self::read(host, scope, &[Subject::KERNEL_RULES], timeout).await.ok()?.kernel_rules()
+    }
+
+    /// `None` if the rules were not read, or not all of them.
+    pub fn kernel_rules(&self) -> Option<Ruleset> {
+        self.all("kernel_rules").next().filter(|text| text.lines().count() < MAX_LINES).map(Ruleset::parse)
+    }
+
     pub fn active_rules(&self) -> Ruleset {
         Ruleset::parse(self.get("active_rules"))
     }
@@ -31,8 +44,7 @@ impl HostInventory {
     }
 
     pub(super) fn firewall(&self, redactor: Redactor<'_>) -> Option<Facts> {
-        let text = self.all("kernel_rules").next().filter(|text| text.lines().count() < MAX_LINES)?;
-        let ruleset = Ruleset::parse(text);
+        let ruleset = self.kernel_rules()?;
         let mut rules: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for rule in &ruleset.rules {
             self.rule_names(rule).into_iter().for_each(|name| rules.entry(name).or_default().push(&rule.text));

@@ -12,7 +12,7 @@ with_includes() (
   with_includes $((depth - 1)) $(sed -n 's/^[[:space:]]*include "\(.*\)".*/\1/p' "$@" </dev/null)
 )
 kernel_rules() {
-  ! command -v iptables-save >/dev/null || { iptables-save; ip6tables-save; } | grep -Ev '^(-A |:)(KUBE-|cali|f2b)'
+  ! command -v iptables-save >/dev/null || { echo family ip; iptables-save; echo family ip6; ip6tables-save; } | grep -Ev '^(-A |:)(KUBE-|cali|f2b)'
   nft --stateless list ruleset
 }
 # Kubernetes and ban lists can add many thousands of other rules. Argument: further commands for sed.

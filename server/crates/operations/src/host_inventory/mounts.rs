@@ -5,6 +5,7 @@ use super::{HostInventory, Redactor};
 use crate::error::CallError;
 use quorate_domain::clusters::baseline::{Baseline, Volume};
 use quorate_domain::hosts::mounts::{BootMounts, Mount, PlannedMount};
+use quorate_domain::monitoring::diagnosis::Disk;
 use std::path::Path;
 
 impl HostInventory {
@@ -30,6 +31,19 @@ impl HostInventory {
             volumes.ok_or("findmnt is not installed, or cannot identify the file system of the data directory")?;
         let [installation, boot_id] = ["installation", "boot_id"].map(|key| self.get(key).trim_end().to_owned());
         Ok(Baseline { installation, boot_id, volumes, ..Baseline::default() })
+    }
+
+    /// `None` if the data disk has no fault.
+    pub fn disk(&self) -> Option<Disk> {
+        let file =
+            |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
+        Some(Disk {
+            mount_point: self.all("disk").next()?.to_owned(),
+            free: self.get("free").parse().ok()?,
+            out_of_inodes: self.has("out_of_inodes"),
+            read_only: self.has("read_only"),
+            largest: self.get("largest").lines().filter_map(file).collect(),
+        })
     }
 
     pub fn boot_mounts(&self) -> Result<BootMounts, CallError> {

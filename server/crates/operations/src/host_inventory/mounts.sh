@@ -7,6 +7,12 @@ nl='
 '
 # Sets $mount to the last of the selected mounts, which hides the others.
 find_mount() { mount=$(findmnt -rnvo "$@") && mount=${mount##*"$nl"}; }
+# Sets $existing to the path, or to the nearest directory above it. The test also triggers an automount.
+find_existing() {
+  existing=$1
+  while [ ! -e "$existing/." ] && [ "$existing" != "${existing%/*}" ]; do existing=${existing%/*}; done
+  existing=${existing:-/}
+}
 
 sample_volumes() {
   # Hosts from one image can share a machine ID, and configuration management can restore host keys.
@@ -17,14 +23,43 @@ sample_volumes() {
 
   for directory in ${data:+"$data"} ${wal:+"$wal"}; do
     path=$(readlink -m -- "$directory") created=''
-    existing=$path
-    # The test also triggers an automount.
-    while [ -n "$existing" ] && [ ! -e "$existing/." ]; do existing=${existing%/*}; done
+    find_existing "$path"
 
     # A whole disk without a readable UUID is known by its creation time.
-    find_mount "$columns,UUID" --target "${existing:-/}"
+    find_mount "$columns,UUID" --target "$existing"
     case ${mount#* } in /dev/*' / ') created=$(stat -c %W -- "$(decoded "${mount%% *}")") ;; esac
     key volume && printf '%s\n' "$directory" "$path" "${created#0}" "$mount"
+  done
+}
+
+# Only a disk with a fault needs a name and a search.
+sample_disk() {
+  find_existing "$data"
+  read -r blocks size inodes free_inodes <<END
+$(stat -f -c '%a %S %c %d' -- "$existing")
+END
+  free=$((blocks * size))
+  key free && printf %s "$free"
+  fault=''
+  [ -w "$existing" ] || { key read_only && fault=yes; }
+  [ "$inodes" = 0 ] || [ "$free_inodes" != 0 ] || { key out_of_inodes && fault=yes; }
+  [ -n "$fault" ] || [ "$free" -le 67108864 ] || return 0
+
+  # Unlike findmnt, stat ignores a bind mount within one file system, whose other directories share the space.
+  mount=$(stat -c %m -- "$existing/.")
+  key disk && printf %s "$mount"
+  key largest
+  [ "$free" -gt 67108864 ] || timeout 3 find "$mount" -xdev -type f -size +1M -printf '%s %p\n' | sort -rn | head -n 3
+}
+
+# systemd also tracks the mounts that it did not make.
+sample_mount_times() {
+  started=$(systemctl show --property=ExecMainStartTimestampMonotonic --value -- "$unit")
+  [ "$started" -gt 0 ] || return 0
+  for directory in "$data" "$wal"; do
+    find_mount TARGET --target "$directory" || continue
+    mounted=$(systemctl show --property=ActiveEnterTimestampMonotonic --value -- "$(decoded "$mount")")
+    if [ "$mounted" -gt "$started" ]; then key mounted_since_start; fi
   done
 }
 

@@ -65,6 +65,10 @@ impl HostInventory {
             values.entry((name, path)).or_default().extend(rest);
         }
 
+        let fact = |name: String, words: BTreeSet<&str>, file: &str| {
+            redactor.text(name, &Vec::from_iter(words).join(" "), file)
+        };
+        let mut facts = Facts::from_iter(values.into_iter().map(|((name, file), words)| fact(name, words, file)));
         for (key, text) in &self.records {
             let Some(name) = key.strip_prefix("name ") else { continue };
             let addresses = text.lines().filter_map(|line| match line {
@@ -73,11 +77,8 @@ impl HostInventory {
                 _ => line.split(' ').next(),
             });
             let file = if entries.iter().any(|words| words.contains(&name)) { "/etc/hosts" } else { "" };
-            values.insert((format!("the address of {name}"), file), addresses.collect());
+            facts.push(optional(fact(format!("the address of {name}"), addresses.collect(), file)));
         }
-        let facts =
-            values.into_iter().map(|((name, file), words)| redactor.text(name, &Vec::from_iter(words).join(" "), file));
-        let facts = facts.map(|fact| if fact.0.starts_with("the address of") { optional(fact) } else { fact });
 
         // The hosts change with the members, which edits no file.
         let entries = self.scope.hosts.iter().map(|host| {
@@ -86,7 +87,7 @@ impl HostInventory {
             let value = if words.is_empty() { MISSING.to_owned() } else { Vec::from_iter(words).join(" ") };
             optional(redactor.text(format!("the entry for {host}"), &value, "/etc/hosts"))
         });
-        facts.chain(entries).collect()
+        facts.into_iter().chain(entries).collect()
     }
 }
 

@@ -6,6 +6,7 @@ use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::{EtcdFacts, HostFacts, PortInUse};
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::monitoring::diagnosis::Listener;
 use quorate_domain::redaction::redact_file;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
@@ -45,7 +46,8 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     let etcd_ports: Vec<u16> =
         first("ports").unwrap_or_default().split_whitespace().filter_map(|port| port.parse().ok()).collect();
     let mut ports_in_use: Vec<PortInUse> = values("listen")
-        .filter_map(parse_ss_listener)
+        .filter_map(Listener::parse)
+        .map(|Listener { port, process, pid, .. }| PortInUse { port, process: pid.is_some().then_some(process) })
         .chain(values("proc_tcp").filter_map(parse_proc_listener))
         .collect();
     ports_in_use.retain(|used| etcd_ports.contains(&used.port));
@@ -143,16 +145,6 @@ fn merge_drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>)
 fn decode_content(encoded: Option<&str>) -> Option<String> {
     let bytes = BASE64_STANDARD.decode(encoded?).ok()?;
     Some(redact_file(&String::from_utf8_lossy(&bytes)))
-}
-
-/// Parses a line of `ss -Hltnp`: `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`.
-fn parse_ss_listener(line: &str) -> Option<PortInUse> {
-    let mut fields = line.split_whitespace();
-    let local = fields.nth(3)?;
-    let port = local.rsplit_once(':')?.1.parse().ok()?;
-    let process =
-        line.split_once("users:((\"").and_then(|(_, rest)| rest.split_once('"')).map(|(name, _)| name.to_owned());
-    Some(PortInUse { port, process })
 }
 
 /// Parses a line of /proc/net/tcp: `0: 00000000:0016 00000000:0000 0A …`; 0A is LISTEN.

@@ -16,6 +16,16 @@ pub struct Ruleset {
     pub rules: Vec<Rule>,
     /// firewalld's zones, and the sources that are bound to them.
     pub bindings: Vec<(String, String)>,
+    /// By family, table and name. The name of a table of iptables begins with `*`.
+    pub(super) chains: BTreeMap<[String; 3], Chain>,
+}
+
+#[derive(Default)]
+pub(super) struct Chain {
+    pub has_input_hook: bool,
+    pub drops: bool,
+    /// The targets of a chain of iptables.
+    pub targets: Vec<String>,
 }
 
 /// An empty list matches everything.
@@ -56,7 +66,7 @@ impl Rule {
 }
 
 impl Ruleset {
-    /// The lines of firewalld and ufw begin with those names.
+    /// The lines of firewalld and ufw begin with those names. A line `family ip` or `family ip6` precedes iptables.
     pub fn parse(text: &str) -> Self {
         let mut all = Self::default();
         all.add_zones(text.lines().filter_map(|line| line.strip_prefix("firewalld ")));
@@ -75,14 +85,16 @@ impl Ruleset {
 
         let (mut definitions, mut statements) = (Definitions::new(), Vec::new());
         let (mut table, mut block, mut hook, mut is_filter) = ("", "", "", true);
+        let mut place = [""; 3];
         for (line, original) in lowercase.lines().zip(text.lines()) {
             let words: Vec<&str> = line.split_whitespace().collect();
             // The policy of a chain ends with its counters.
             let text = original.split(" [").next().unwrap_or(original).trim();
             let mut add = |text: String, words: &[_], is_input: bool| statements.push((text, words.to_vec(), is_input));
             let is_input = is_filter && ![table, block, hook].into_iter().any(is_foreign);
+            self.add_to_chain(&mut place, original);
             match words[..] {
-                [] => {}
+                [] | ["family", _] => {}
                 [name] if name.starts_with('*') || name == "commit" => is_filter = matches!(name, "*filter" | "commit"),
                 ["table", .., name] => table = name,
                 ["chain" | "set", .., name] | ["add", "chain" | "set", .., name] => (block, hook) = (name, ""),
@@ -102,6 +114,25 @@ impl Ruleset {
         }
         self.rules
             .extend(statements.into_iter().map(|(text, words, is_input)| rule(text, &words, is_input, &definitions)));
+    }
+
+    /// `place` is the key of the current chain. Unlike the words of a rule, names keep their case.
+    fn add_to_chain<'a>(&mut self, place: &mut [&'a str; 3], statement: &'a str) {
+        let words = Vec::from_iter(statement.split_whitespace());
+        match words[..] {
+            ["family", family] => place[0] = family,
+            ["table", family, table] => *place = [family, table, ""],
+            [table] if table.starts_with('*') => place[1] = table,
+            ["chain" | "set", .., name] | ["-A", name, ..] => place[2] = name,
+            [name, ..] if name.starts_with(':') => place[2] = &name[1..],
+            _ => {}
+        }
+
+        let chain = self.chains.entry(place.map(str::to_owned)).or_default();
+        let is_drop = |word: &&str| matches!(*word, "DROP" | "REJECT" | "drop" | "reject") || word.contains(":drop");
+        chain.drops |= words.iter().any(is_drop);
+        chain.has_input_hook |= matches!(words[..], ["type", _, "hook", "input", ..]);
+        chain.targets.extend(words.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1].into()));
     }
 }
 

@@ -93,3 +93,25 @@ fn prediction_reports_certain_losses_and_the_comparison_reports_the_rest() {
     assert_eq!(access(&nft(CLIENT)).lost_in(&access("")), None);
     assert_eq!(access(DOCKER).loss_at_boot(&access("")), None);
 }
+
+#[test]
+fn port_is_opened_with_the_tool_that_drops_incoming_packets() {
+    let iptables =
+        |ip: &str, ip6: &str| format!("family ip\n*filter\n{ip}\nCOMMIT\nfamily ip6\n*filter\n{ip6}\nCOMMIT\n");
+    let chain = |names: [&str; 3]| Some(FirewallTool::Nftables(vec![names.map(str::to_owned)]));
+    let input = || chain(["inet", "f", "input"]);
+    for (rules, expected) in [
+        (iptables(":INPUT DROP [0:0]", "") + &nft(""), Some(FirewallTool::Iptables)),
+        (iptables("-A INPUT -j A\n-A A -g B\n-A B -j REJECT", ""), Some(FirewallTool::Iptables)),
+        (iptables("-A INPUT -j A\n-A A -j A\n-A FORWARD -j B\n-A B -j DROP", ""), None),
+        (iptables(":INPUT ACCEPT [0:0]\n:FORWARD DROP [0:0]", ":INPUT DROP [0:0]") + &nft(""), input()),
+        (nft("").replace("inet f", "ip Guard"), chain(["ip", "Guard", "input"])),
+        (nft("tcp dport vmap { 2380 : drop }").replace("policy drop", "policy accept"), input()),
+        (nft("log prefix \"a drop here\"").replace("policy drop", "policy accept"), None),
+        (nft("").replace("inet f", "ip6 f"), None),
+        (nft("").replace("hook input", "hook output"), None),
+        (nft("").replace("inet f", "inet $f"), None),
+    ] {
+        assert_eq!(Ruleset::parse(&rules).dropping_tool("ip"), expected, "{rules}");
+    }
+}

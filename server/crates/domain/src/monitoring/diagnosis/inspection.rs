@@ -27,6 +27,7 @@ pub struct MemberInspection {
     pub addresses: Vec<IpAddr>,
     /// The listening sockets of other processes that could be in etcd's way.
     pub listeners: Vec<Listener>,
+    /// `None` if the data disk has no fault, or was not read.
     pub disk: Option<Disk>,
     /// The member's data on disk. Read only if etcd is not running.
     pub data: Option<Data>,

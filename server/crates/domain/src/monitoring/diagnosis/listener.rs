@@ -1,6 +1,6 @@
 //! Explains a port that another process has taken.
 
-use super::{Cause, CauseKind, HostCommand};
+use super::{Cause, CauseKind, HostCommand, UNKNOWN_PROCESS};
 use serde::{Deserialize, Serialize};
 
 /// Stopping these services would cut off the user, or stop every container.
@@ -27,6 +27,16 @@ pub enum ServiceStart {
 }
 
 impl Listener {
+    /// Parses a line of `ss -Hltnp`: `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`.
+    pub fn parse(line: &str) -> Option<Self> {
+        let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
+        let process = line.split('"').nth(1).unwrap_or(UNKNOWN_PROCESS);
+        // The name of a process is its own choice, so the PID is read from the end. Of a server with workers, that is the parent.
+        let pid = line.rsplit_once(",pid=").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
+        let address = address.trim_matches(['[', ']']).to_owned();
+        Some(Self { address, port: port.parse().ok()?, process: process.to_owned(), pid, ..Self::default() })
+    }
+
     /// If the port is not in the member's URLs, the setting is more likely to be wrong than the process.
     pub(super) fn cause(&self, is_members_port: bool) -> Cause {
         let Self { port, process, unit, .. } = self;

@@ -1,10 +1,11 @@
 //! Parses the output of `probe.sh`.
 
 use crate::diagnosis::quotable;
+use crate::host_inventory::HostInventory;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::diagnosis::{Disk, Listener, LogLine, UNKNOWN_PROCESS, UnitFailure};
-use std::net::IpAddr;
+use quorate_domain::monitoring::diagnosis::{LogLine, UnitFailure};
+use std::ops::Deref;
 
 /// The unit of the start time in `/proc/PID/stat`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -12,30 +13,19 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// PID 1 can spend some time in the initial RAM disk.
 const MAX_SECONDS_BEFORE_SYSTEMD: f64 = 60.0;
 
-pub(in crate::diagnosis) struct ProbeOutput(pub Vec<(String, String)>);
+/// The probe's own records, and those of the inventory's samplers that it runs.
+pub(in crate::diagnosis) struct ProbeOutput(pub HostInventory);
+
+impl Deref for ProbeOutput {
+    type Target = HostInventory;
+
+    fn deref(&self) -> &HostInventory {
+        &self.0
+    }
+}
 
 impl ProbeOutput {
-    pub fn parse(text: &str) -> Self {
-        Self(text.split('\0').filter_map(|record| record.split_once('=')).map(super::to_owned_pair).collect())
-    }
-
-    pub fn has(&self, key: &str) -> bool {
-        !self.get(key).is_empty()
-    }
-
-    pub fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
-    }
-
-    pub fn get<'a>(&'a self, key: &'a str) -> &'a str {
-        self.all(key).next().unwrap_or_default()
-    }
-
-    pub fn number(&self, key: &str) -> Option<u64> {
-        self.get(key).parse().ok()
-    }
-
-    pub fn version(&self, key: &str) -> Option<Version> {
+    pub fn version(&self, key: &'static str) -> Option<Version> {
         self.get(key).lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok())
     }
 
@@ -62,7 +52,7 @@ impl ProbeOutput {
         millis - millis.clamp(sent.0, received.0)
     }
 
-    fn process_age(&self, key: &str) -> Option<f64> {
+    fn process_age(&self, key: &'static str) -> Option<f64> {
         let start = |stat: &str| stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse::<f64>().ok();
         let (process, probe) = self.get(key).split_once('\n')?;
         Some((start(probe)? - start(process)?) / TICKS_PER_SECOND)
@@ -72,20 +62,6 @@ impl ProbeOutput {
     pub fn changed_at(&self, path: &str) -> Option<f64> {
         let entries = self.get("changes").lines().filter_map(|line| line.split_once(' '));
         entries.filter(|(_, name)| *name == path).filter_map(|(time, _)| time.parse().ok()).reduce(f64::max)
-    }
-
-    pub fn addresses(&self) -> Vec<IpAddr> {
-        let address = |line: &str| line.split_whitespace().nth(3)?.split('/').next()?.parse().ok();
-        self.get("addresses").lines().filter_map(address).collect()
-    }
-
-    /// The listeners on the ports that the process `pid` does not listen on itself.
-    pub fn listeners(&self, pid: u32) -> Vec<Listener> {
-        // A socket without a known owner could belong to that process.
-        let lines = self.get("listeners").lines().filter(|line| pid == 0 || line.contains("pid="));
-        let own = lines.clone().filter(|line| line.contains(&format!("pid={pid},")));
-        let own_ports: Vec<u16> = own.filter_map(parse_listener).map(|listener| listener.port).collect();
-        lines.filter_map(parse_listener).filter(|listener| !own_ports.contains(&listener.port)).collect()
     }
 
     /// The end of a log file that has changed after the time `since`.
@@ -121,18 +97,6 @@ impl ProbeOutput {
         let age = self.get("now").parse::<f64>().ok()? - record.split(':').next()?.parse::<f64>().ok()?;
         record.find("avc:").filter(|_| age < 3600.0).map(|start| quotable(&record[start..]))
     }
-
-    pub fn disk(&self) -> Option<Disk> {
-        let file =
-            |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
-        Some(Disk {
-            mount_point: self.get("mount").to_owned(),
-            free: self.number("free")?,
-            out_of_inodes: self.number("inodes") == Some(0),
-            read_only: self.has("read_only"),
-            largest: self.get("largest").lines().filter_map(file).collect(),
-        })
-    }
 }
 
 /// Go's threads, and a shell that runs etcd, normally sleep in these kernel functions.
@@ -143,14 +107,4 @@ fn is_unusual_wait(channel: &str) -> bool {
 
 fn properties<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
     text.lines().filter_map(move |line| line.strip_prefix(prefix))
-}
-
-/// Parses a line of `ss -Hltnp`.
-fn parse_listener(line: &str) -> Option<Listener> {
-    let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
-    let process = line.split('"').nth(1).unwrap_or(UNKNOWN_PROCESS);
-    // The name of a process is its own choice, so the PID is read from the end. Of a server with workers, that is the parent.
-    let pid = line.rsplit_once(",pid=").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
-    let address = address.trim_matches(['[', ']']).to_owned();
-    Some(Listener { address, port: port.parse().ok()?, process: process.to_owned(), pid, ..Listener::default() })
 }
