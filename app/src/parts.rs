@@ -108,6 +108,8 @@ pub(crate) enum AdminPage {
     ClusterLogs,
     ClusterMetrics,
     ClusterBackups,
+    /// Not a page, but only a cluster with Patroni has it.
+    PatroniPanel(StoredValue<quorate_domain::ClusterId>),
     Hosts,
     AddHosts,
     Host,
@@ -182,6 +184,7 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::ClusterLogs => cluster::Logs(),
         AdminPage::ClusterMetrics => cluster::Metrics(),
         AdminPage::ClusterBackups => cluster::Backups(),
+        AdminPage::PatroniPanel(id) => cluster::patroni_panel(id),
         AdminPage::Hosts => Hosts(),
         AdminPage::AddHosts => AddHosts(),
         AdminPage::Host => Host(),

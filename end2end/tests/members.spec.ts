@@ -112,12 +112,15 @@ test("who of Patroni uses the cluster is in sight, and what a gap means to it in
   const put = (key: string, value: string) => onHost(first, `etcdctl put /service/${key} '${value}'`);
   put("pg-main/config", JSON.stringify({ ttl: 20, loop_wait: 1, retry_timeout: 2, failsafe_mode: false }));
   put("pg-main/leader", "db1");
+  put("pg-main/status", JSON.stringify({ optime: 4096 }));
+  put("pg-main/members/db2", JSON.stringify({ state: "running", replication_state: "streaming", version: "4.1.5", xlog_location: 3584 }));
   put("pg-main/initialize", "7301");
   try {
     await logIn(page, server.logins.admin);
     await open(page, `/clusters/${cluster.id}`);
     const patroni = page.getByRole("region", { name: "Patroni" });
-    await expect(patroni.getByRole("row", { name: /pg-main db1 20 s 2 s off/ })).toBeVisible({ timeout: 30_000 });
+    await expect(patroni.getByRole("row", { name: /pg-main db1 20 s 2 s off.*Replica available/ })).toBeVisible({ timeout: 30_000 });
+    await expect(patroni.getByRole("row", { name: /db2 pg-main Replica .*streaming 512 B 4\.1\.5/ })).toBeVisible();
     await shotsWideAndNarrow(page, "patroni");
     await openTab(page, "Maintenance");
     await page.getByRole("link", { name: "Rolling restart" }).click();

@@ -34,6 +34,7 @@ pub(crate) use connection::dialog as connection_dialog;
 pub(crate) use logs::Logs;
 pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
+pub(crate) use patroni::content as patroni_panel;
 pub(crate) use security::{Connect, Security};
 
 use crate::clock::Clock;

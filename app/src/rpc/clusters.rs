@@ -6,7 +6,7 @@ use quorate_domain::backups::snapshots::{self, BackupHealth};
 use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
-use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::patroni::KnownPatroni;
 use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::task::HostTask;
@@ -89,8 +89,11 @@ calls! {
     /// Reads the peer links and zones of a cluster.
     viewer fn cluster_links(id: ClusterId) -> ClusterLinks;
 
-    /// Queries the Patroni scopes that store their state in a cluster.
-    viewer fn patroni(id: ClusterId) -> Vec<PatroniScope>;
+    /// Whether Patroni stores its state in a cluster.
+    viewer fn patroni(id: ClusterId) -> bool;
+
+    /// Reads the last known state of a cluster's Patroni clusters.
+    viewer fn patroni_health(id: ClusterId) -> KnownPatroni;
 
     /// Removes a cluster from the inventory. Its members keep running.
     admin fn forget_cluster(id: ClusterId) -> ();

@@ -14,7 +14,7 @@ use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::journal::MemberJournal;
 use quorate_domain::clusters::links::ClusterLinks;
-use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, Health, MemberView};
 use quorate_domain::operations::OperationKind;
@@ -208,14 +208,15 @@ pub async fn get_cluster_move(
 
 /// List Patroni scopes
 ///
-/// Queries the cluster for the Patroni scopes that store their state in it.
+/// Queries the cluster for the Patroni scopes that store their state in it, with each node's role, state, lag and
+/// version. Without quorum, the response shows the state from before the outage.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/patroni", tag = "clusters", params(("id" = ClusterId, Path)),
-    responses((status = 200, body = Vec<PatroniScope>)))]
+    responses((status = 200, body = Vec<PatroniCluster>)))]
 pub async fn list_cluster_patroni_scopes(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-) -> Result<Json<Vec<PatroniScope>>, ApiProblem> {
+) -> Result<Json<Vec<PatroniCluster>>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.operations.patroni(&permit).await?))
 }

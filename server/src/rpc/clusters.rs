@@ -10,7 +10,7 @@ use quorate_domain::backups::snapshots;
 use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
-use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::patroni::KnownPatroni;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::operations::moves::MoveStatus;
@@ -130,9 +130,14 @@ impl Calls for RequestContext {
         Ok(self.console.clusters.links(&permit).await?)
     }
 
-    async fn patroni(&self, id: ClusterId) -> Result<Vec<PatroniScope>, Problem> {
+    async fn patroni(&self, id: ClusterId) -> Result<bool, Problem> {
         let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-        Ok(self.console.operations.patroni(&permit).await?)
+        Ok(!self.console.operations.patroni_health(&permit).await?.clusters.is_empty())
+    }
+
+    async fn patroni_health(&self, id: ClusterId) -> Result<KnownPatroni, Problem> {
+        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+        Ok(self.console.operations.patroni_health(&permit).await?)
     }
 
     async fn forget_cluster(&self, id: ClusterId) -> Result<(), Problem> {

@@ -238,14 +238,25 @@ impl MemberClient {
         version: Option<Version>,
         deadline: Duration,
     ) -> Result<Vec<Pair>, EtcdError> {
+        let ranges: Vec<Range> = keys.iter().map(|key| Range { from: key.to_vec(), ..like.clone() }).collect();
+        self.read_ranges(&ranges, version, deadline).await
+    }
+
+    /// Like [`Self::get_many_like`], for any ranges.
+    pub async fn read_ranges(
+        &self,
+        ranges: &[Range],
+        version: Option<Version>,
+        deadline: Duration,
+    ) -> Result<Vec<Pair>, EtcdError> {
         if version.is_none_or(Version::panics_on_cancelled_read_transaction) {
-            let ranges: Vec<Range> = keys.iter().map(|key| Range { from: key.to_vec(), ..like.clone() }).collect();
             let reads: Vec<_> = ranges.iter().map(|range| self.range(range, deadline)).collect();
             return Ok(try_join_all(reads).await?.into_iter().flat_map(|reply| reply.pairs).collect());
         }
 
         self.call(deadline, async |etcd| {
-            let reads = keys.iter().map(|key| TxnOp::get(*key, Some(like.options().1))).collect::<Vec<_>>();
+            let reads =
+                Vec::from_iter(ranges.iter().map(Range::options).map(|(key, options)| TxnOp::get(key, Some(options))));
             let reply = kv(&etcd).txn(Txn::new().and_then(reads)).await?;
             let mut pairs = Vec::new();
             for response in reply.op_responses() {

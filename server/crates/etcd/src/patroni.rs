@@ -1,65 +1,24 @@
-//! Reads Patroni's keys. Scopes are read serializably, so that this works without quorum. The number of keys is
-//! bounded, and only the displayed values are fetched. `domain::patroni` interprets them.
+//! Finds and reads Patroni's keys. Scopes are read serializably, so that this works without quorum. The number of keys
+//! is bounded.
+
+mod values;
 
 use crate::client::MemberClient;
 use crate::error::EtcdError;
-use crate::kv::{GuardedTxn, PutLease, Range, RangeEnd, Write};
-use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
+use crate::kv::{GuardedTxn, Pair, PutLease, Range, RangeEnd, Write};
+use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniScope};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use values::ScopeKeys;
 
 const INITIALIZE_KEY: &str = "initialize";
 const DEFAULT_NAMESPACE: &str = "/service/";
 /// Maximum number of keys to list per prefix. A Patroni cluster has about ten keys.
 const MAX_KEYS_PER_PREFIX: i64 = 10_000;
 const MAX_SCOPES: usize = 50;
-/// Maximum number of nodes to read per scope.
-const MAX_NODES_PER_SCOPE: i64 = 100;
-
-/// Patroni's dynamic configuration, with its defaults for missing settings.
-struct PatroniConfig {
-    ttl: u32,
-    retry_timeout: u32,
-    failsafe_mode: bool,
-    paused: bool,
-    synchronous_mode_strict: bool,
-}
-
-impl PatroniConfig {
-    fn parse(json: &[u8]) -> Self {
-        let config: Value = serde_json::from_slice(json).unwrap_or_default();
-        let is_synchronous = is_on(&config["synchronous_mode"]) || setting(&config["synchronous_mode"]) == "quorum";
-        // A standby cluster has no commits of its own.
-        let is_standby = ["host", "port", "restore_command"]
-            .into_iter()
-            .any(|key| !matches!(setting(&config["standby_cluster"][key]).as_str(), "null" | ""));
-
-        Self {
-            ttl: setting(&config["ttl"]).parse().unwrap_or(30),
-            retry_timeout: setting(&config["retry_timeout"]).parse().unwrap_or(10),
-            failsafe_mode: is_on(&config["failsafe_mode"]),
-            paused: is_on(&config["pause"]),
-            synchronous_mode_strict: is_synchronous && !is_standby && is_on(&config["synchronous_mode_strict"]),
-        }
-    }
-}
-
-/// Patroni also accepts numbers and Booleans as strings.
-fn setting(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_ascii_lowercase)
-}
-
-fn is_on(value: &Value) -> bool {
-    matches!(setting(value).as_str(), "on" | "true" | "yes" | "1")
-}
-
-fn is_nosync(tags: &Value) -> bool {
-    match &tags["nosync"] {
-        Value::Null => setting(&tags["sync_priority"]).parse::<i64>().is_ok_and(|priority| priority <= 0),
-        nosync => is_on(nosync),
-    }
-}
+/// Allows for 100 nodes.
+const MAX_KEYS_PER_SCOPE: i64 = 110;
 
 #[quorate_macros::boxed_futures]
 impl MemberClient {
@@ -69,44 +28,35 @@ impl MemberClient {
         namespaces: &[String],
         deadline: Duration,
     ) -> Result<Vec<PatroniScope>, EtcdError> {
+        let clusters = self.find_patroni_clusters(namespaces, deadline).await?;
+        Ok(clusters.into_iter().map(|cluster| cluster.scope).collect())
+    }
+
+    /// Like [`Self::patroni_scopes`], with the nodes as this member has them.
+    pub async fn find_patroni_clusters(
+        &self,
+        namespaces: &[String],
+        deadline: Duration,
+    ) -> Result<Vec<PatroniCluster>, EtcdError> {
         let mut known_prefixes: Vec<String> = namespaces.iter().map(|namespace| namespace_prefix(namespace)).collect();
         known_prefixes.push(DEFAULT_NAMESPACE.into());
         let keys = self.list_patroni_candidate_keys(&known_prefixes, deadline).await?;
-        let mut scopes = Vec::new();
-        for directory in keys.iter().filter_map(|key| key.strip_suffix("/config")) {
+
+        let found = keys.iter().filter_map(|key| key.strip_suffix("/config")).filter_map(|directory| {
             let initialized = keys.contains(&format!("{directory}/{INITIALIZE_KEY}"));
-            let Some((namespace, scope, group)) = split_scope_directory(directory, &known_prefixes, initialized) else {
-                continue;
-            };
-            let value = async |name: &str| {
-                let range = Range { serializable: true, ..Range::single(format!("{directory}/{name}")) };
-                self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))
-            };
-            let config = value("config").await?.unwrap_or_default();
-            let PatroniConfig { ttl, retry_timeout, failsafe_mode, paused, synchronous_mode_strict } =
-                PatroniConfig::parse(&config);
-            let leader = value("leader").await?.map(|name| String::from_utf8_lossy(&name).into_owned());
-            let (namespace, scope) = (namespace.to_owned(), scope.to_owned());
-            scopes.push(PatroniScope {
-                scope,
-                namespace,
-                group,
-                ttl,
-                retry_timeout,
-                failsafe_mode,
-                leader,
-                initialized,
-                paused,
-                synchronous_mode_strict,
-            });
-            if scopes.len() == MAX_SCOPES {
-                break;
-            }
+            Some((format!("{directory}/"), split_scope_directory(directory, &known_prefixes, initialized)?))
+        });
+        let found: Vec<_> = found.take(MAX_SCOPES).collect();
+
+        let mut clusters = Vec::new();
+        for (prefix, name) in found {
+            let pairs = self.read_ranges(&patroni_ranges(&prefix), None, deadline).await?;
+            clusters.push(ScopeKeys::new(&prefix, &pairs).cluster(name));
         }
-        Ok(scopes)
+        Ok(clusters)
     }
 
-    /// Returns each scope from [`Self::patroni_scopes`] with its running nodes.
+    /// Returns each scope from [`Self::patroni_scopes`] with its current nodes. This needs quorum.
     pub async fn patroni_clusters(
         &self,
         namespaces: &[String],
@@ -118,12 +68,6 @@ impl MemberClient {
             clusters.push((scope, nodes));
         }
         Ok(clusters)
-    }
-
-    /// Whether the Patroni cluster with the key prefix `prefix` is in maintenance mode.
-    pub async fn is_patroni_paused(&self, prefix: &str, deadline: Duration) -> Result<bool, EtcdError> {
-        let config = self.range(&Range::single(format!("{prefix}config")), deadline).await?.pairs.pop();
-        Ok(config.is_some_and(|config| PatroniConfig::parse(&config.value).paused))
     }
 
     /// Deletes the key of any leader other than `leader`, which the running primary then acquires, and sets the pause.
@@ -157,22 +101,10 @@ impl MemberClient {
     }
 
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
-        let prefix = format!("{}members/", scope.prefix());
-        let end = RangeEnd::of_prefix(prefix.as_bytes());
-        let reply =
-            self.range(&Range { end, limit: MAX_NODES_PER_SCOPE, ..Range::single(prefix.as_str()) }, deadline).await?;
-        let nodes = reply.pairs.iter().map(|pair| {
-            let registration: Value = serde_json::from_slice(&pair.value).unwrap_or_default();
-            let text = |field: &str| registration[field].as_str();
-            PatroniNode {
-                name: String::from_utf8_lossy(pair.key.get(prefix.len()..).unwrap_or_default()).into_owned(),
-                version: registration["version"].as_str().and_then(|version| version.parse().ok()),
-                addresses: ["conn_url", "api_url"].into_iter().filter_map(text).filter_map(url_address).collect(),
-                state: text("replication_state").or(text("state")).unwrap_or_default().to_owned(),
-                nosync: is_nosync(&registration["tags"]),
-            }
-        });
-        Ok(nodes.collect())
+        let prefix = scope.prefix();
+        let ranges = patroni_ranges(&prefix).map(|range| Range { serializable: false, ..range });
+        let pairs = self.read_ranges(&ranges, None, deadline).await?;
+        Ok(ScopeKeys::new(&prefix, &pairs).cluster((&scope.namespace, &scope.scope, scope.group)).nodes)
     }
 
     /// Lists the keys that may belong to Patroni: all keys under `/` if there are few, otherwise only those under
@@ -212,8 +144,18 @@ pub fn patroni_prefix(key: &[u8]) -> Option<&str> {
     (is_scope && prefix.starts_with('/')).then_some(prefix)
 }
 
-fn url_address(url: &str) -> Option<String> {
-    Some(url.parse::<http::Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned())
+/// The ranges that hold the state of the Patroni cluster under `prefix`. They omit `history`, which can be large.
+pub fn patroni_ranges(prefix: &str) -> [Range; 2] {
+    let from = |name: &str| Range { serializable: true, ..Range::single(format!("{prefix}{name}")) };
+    let end = RangeEnd::Before(format!("{prefix}sync\0").into_bytes());
+    [from("config"), Range { end, limit: MAX_KEYS_PER_SCOPE, ..from(INITIALIZE_KEY) }]
+}
+
+/// The initialized Patroni cluster under `prefix`, if `pairs` from [`patroni_ranges`] show one.
+pub fn parse_patroni_cluster(prefix: &str, pairs: &[Pair]) -> Option<PatroniCluster> {
+    let name = split_scope_directory(prefix.strip_suffix('/')?, &[DEFAULT_NAMESPACE.into()], true)?;
+    let keys = ScopeKeys::new(prefix, pairs);
+    (keys.has("config") && keys.has(INITIALIZE_KEY)).then(|| keys.cluster(name))
 }
 
 /// Converts a namespace to a key prefix. As in Patroni, `db` and `/db` both become `/db/`.
@@ -249,7 +191,6 @@ fn split_scope_directory<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn prefix_from_a_listing_is_found_again_as_a_namespace() {
@@ -267,30 +208,6 @@ mod tests {
     }
 
     #[test]
-    fn modes_and_tags_are_read_in_all_their_spellings() {
-        let config = PatroniConfig::parse(br#"{"ttl": "20", "pause": true, "failsafe_mode": "On"}"#);
-        assert!(config.ttl == 20 && config.paused && config.failsafe_mode);
-
-        for (mode, strict, standby_host, expected) in [
-            (json!(true), true, "", true),
-            (json!("quorum"), true, "", true),
-            (json!("on"), false, "", false),
-            (json!("off"), true, "", false),
-            (json!(true), true, "db9", false),
-        ] {
-            let config = json!({"synchronous_mode": mode, "synchronous_mode_strict": strict, "standby_cluster": {"host": standby_host}});
-            assert_eq!(
-                PatroniConfig::parse(config.to_string().as_bytes()).synchronous_mode_strict,
-                expected,
-                "{config}"
-            );
-        }
-
-        let tags = [json!({"nosync": true}), json!({"sync_priority": 0}), json!({"sync_priority": 1}), Value::Null];
-        assert_eq!(tags.each_ref().map(is_nosync), [true, true, false, false]);
-    }
-
-    #[test]
     fn a_directory_splits_into_namespace_scope_and_group() {
         let known_prefixes = [namespace_prefix("service")];
         assert_eq!(split_scope_directory("/service/pg", &known_prefixes, false), Some(("/service/", "pg", None)));
@@ -302,12 +219,5 @@ mod tests {
         for other in ["/service/pg/members", "/service/", "/app/web", ""] {
             assert_eq!(split_scope_directory(other, &known_prefixes, false), None, "{other}");
         }
-    }
-
-    #[test]
-    fn missing_settings_use_patroni_defaults() {
-        let read = |text: &str| PatroniConfig::parse(text.as_bytes());
-        assert_eq!((read("{\"ttl\": 20, \"loop_wait\": 5}").ttl, read("{\"ttl\": 20}").retry_timeout), (20, 10));
-        assert_eq!(read("not json").ttl, 30);
     }
 }

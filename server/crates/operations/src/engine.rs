@@ -15,7 +15,7 @@ use futures::future::OptionFuture;
 use lanes::StepError;
 use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
-use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::operations::acceptance::Acceptance;
 use quorate_domain::operations::{LogKind, OperationKind, OperationParams, OperationState, Progress, StepState};
 use quorate_domain::redaction::redact_message;
@@ -175,8 +175,8 @@ impl Engine {
         Ok(plan)
     }
 
-    pub async fn patroni(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
-        self.0.planner.patroni_scopes(cluster).await
+    pub async fn patroni(&self, cluster: &ClusterId) -> Result<Vec<PatroniCluster>, PlanError> {
+        self.0.planner.patroni_clusters(cluster).await
     }
 
     /// Reports the surviving members of a cluster without quorum, and the data loss of each recovery option.

@@ -13,7 +13,7 @@ use crate::plan::{Plan, Warning};
 use futures::FutureExt;
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::patroni::{self, PatroniNode, PatroniScope, WriteOutage};
+use quorate_domain::clusters::patroni::{self, PatroniCluster, PatroniNode, PatroniScope, WriteOutage};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView, Scheme};
 use quorate_domain::operations::acceptance::{NO_GATEWAY, PATRONI_OUTAGE};
 use quorate_domain::operations::{OperationKind, OperationParams, Outage};
@@ -25,8 +25,12 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    /// The Patroni scopes that store their state in a cluster, from the first member that responds.
     pub async fn patroni_scopes(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
+        Ok(self.patroni_clusters(cluster).await?.into_iter().map(|cluster| cluster.scope).collect())
+    }
+
+    /// The Patroni clusters that store their state in a cluster, from the first member that responds.
+    pub async fn patroni_clusters(&self, cluster: &ClusterId) -> Result<Vec<PatroniCluster>, PlanError> {
         let record = membership::load_record(self, cluster).await?;
         if record.members.is_empty() {
             return Ok(Vec::new());
@@ -35,7 +39,7 @@ impl Planner {
         // The slower queries run to their end, because etcd logs a warning for an abandoned handshake or request.
         let queries = record.members.iter().map(|member| {
             let (planner, record, member) = (self.clone(), record.clone(), member.clone());
-            let task = tokio::spawn(async move { planner.query_patroni_scopes(&record, &member).await });
+            let task = tokio::spawn(async move { planner.query_patroni_clusters(&record, &member).await });
             task.map(|joined| joined.unwrap_or_else(|error| Err(error.to_string().into())))
         });
         let (scopes, _) = select_ok(queries).await.map_err(|reason| PlanError::field("cluster", reason))?;
@@ -48,16 +52,16 @@ impl Planner {
         self.environment.patroni_namespaces().iter().cloned().chain(known).collect()
     }
 
-    async fn query_patroni_scopes(
+    async fn query_patroni_clusters(
         &self,
         cluster: &ClusterRecord,
         member: &ClusterMemberRecord,
-    ) -> Result<Vec<PatroniScope>, CallError> {
+    ) -> Result<Vec<PatroniCluster>, CallError> {
         let target = MemberTarget::from(member);
         let query = async {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
             client
-                .patroni_scopes(&self.patroni_namespaces(&cluster.name).await, QUERY_TIMEOUT)
+                .find_patroni_clusters(&self.patroni_namespaces(&cluster.name).await, QUERY_TIMEOUT)
                 .await
                 .map_err(CallError::from)
         };

@@ -12,6 +12,7 @@ use crate::live::intervals_between_checks;
 use quorate_domain::backups::protection::is_comparable;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::expected::{Expected, Observed, OwnDeletion, has_comparable_data};
+use quorate_domain::clusters::patroni::KnownPatroni;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
 use quorate_domain::{ClusterId, Problem, SnapshotId, Timestamp};
@@ -70,6 +71,7 @@ fn differs_materially(a: &Expected, b: &Expected) -> bool {
     let failing_since = |record: &Expected| record.failure.as_ref().map(|failure| failure.since);
     (a.data.is_some(), a.operations_seen, failing_since(a)) != (b.data.is_some(), b.operations_seen, failing_since(b))
         || (&a.tolerance, &a.patroni, &a.data_losses) != (&b.tolerance, &b.patroni, &b.data_losses)
+        || a.failover != b.failover
 }
 
 impl Tracker {
@@ -122,6 +124,18 @@ impl Clusters {
     pub(crate) fn expected<T>(&self, id: &ClusterId, read: impl FnOnce(&Expected) -> T) -> T {
         let tracker = self.trackers().get(id).cloned().unwrap_or_default();
         read(&tracker.record.borrow())
+    }
+
+    /// The Patroni clusters at the last comparison, without a request to etcd. `None` until the keys have been read.
+    pub(crate) fn known_patroni(&self, id: &ClusterId) -> Option<KnownPatroni> {
+        let view = self.latest_view(id).ok().filter(|view| is_comparable(view));
+        let polled = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision.0));
+        self.expected(id, |record| {
+            // An idle cluster is not read again, because its revision shows that no key has changed.
+            let is_current = record.data.as_ref().is_some_and(|data| Some(data.count.revision) == polled);
+            let known = record.known_patroni.clone()?;
+            Some(if is_current { KnownPatroni { read_at: self.now(), ..known } } else { known })
+        })
     }
 
     /// An operation can end between two polls without a trace in the view.

@@ -6,7 +6,7 @@ use crate::operations::Operations;
 use crate::permit::{Permit, RunPermit, act};
 use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
-use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::patroni::{KnownPatroni, PatroniCluster};
 use quorate_domain::operations::ReferencedResources;
 use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::operations::plan::OperationClass;
@@ -66,9 +66,17 @@ impl Operations {
     }
 
     /// Queries the Patroni scopes that store their state in the permit's cluster.
-    pub async fn patroni(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<PatroniScope>, CoreError> {
+    pub async fn patroni(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<PatroniCluster>, CoreError> {
         let id = permit.cluster()?;
         Ok(self.engine()?.patroni(id).await?)
+    }
+
+    /// The last known Patroni clusters, which also covers an outage. etcd is queried only if none is known.
+    pub async fn patroni_health(&self, permit: &Permit<act::ViewClusters>) -> Result<KnownPatroni, CoreError> {
+        match self.clusters.known_patroni(permit.cluster()?) {
+            Some(known) if !known.clusters.is_empty() => Ok(known),
+            _ => Ok(KnownPatroni { clusters: self.patroni(permit).await?, read_at: self.clock.now() }),
+        }
     }
 
     /// Removes the permit's cluster from the console. Its members keep running, and no host is changed. Returns

@@ -252,7 +252,7 @@ impl ClusterStore for ConsoleInventory {
 
     async fn patroni_prefixes(&self, cluster: &str) -> Result<Vec<String>, StoreError> {
         let Some(record) = self.0.store.cluster_by_name(cluster).await? else { return Ok(Vec::new()) };
-        Ok(self.0.clusters.expected(&record.id, |expected| expected.patroni.keys().cloned().collect()))
+        Ok(self.0.clusters.expected(&record.id, |expected| expected.patroni_prefixes().into_iter().collect()))
     }
 
     async fn baseline(&self, member: &ClusterMemberRecord, at: Moment) -> Result<Option<Baseline>, StoreError> {

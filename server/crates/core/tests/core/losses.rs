@@ -9,6 +9,7 @@ use quorate_domain::ProblemKind;
 use quorate_domain::backups::before_loss::latest;
 use quorate_domain::backups::snapshots::{Manifest, Snapshot};
 use quorate_domain::clusters::expected::{AcceptLoss, Queue};
+use quorate_domain::clusters::patroni::PatroniNode;
 use quorate_domain::clusters::{ClusterView, HealthLevel};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode as Code, Severity};
@@ -239,6 +240,53 @@ async fn patroni_cluster_without_a_leader_is_reported_unless_it_is_paused() {
 
     fixture.put("/service/pg/config", r#"{"pause": true}"#).await;
     assert_eq!(fixture.losses().await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn patroni_replica_that_is_lost_while_the_console_is_down_is_reported_until_that_is_accepted() {
+    let fixture = Fixture::with_data(1, 0).await;
+    let replica = r#"{"state":"running","replication_state":"streaming","version":"4.1.5","xlog_location":400}"#;
+    for (key, value) in [
+        ("members/db1", r#"{"state":"running","version":"3.0.2","xlog_location":500}"#),
+        ("members/db2", replica),
+        ("leader", "db1"),
+        ("status", r#"{"optime":500}"#),
+        ("sync", r#"{"leader":"db1","sync_standby":"db2"}"#),
+        ("config", r#"{"synchronous_mode":true}"#),
+        ("initialize", "7"),
+    ] {
+        fixture.put(&format!("/db/pg/{key}"), value).await;
+    }
+    assert_eq!(fixture.losses().await, []);
+
+    let known = fixture.console.operations.patroni_health(&fixture.permit().await).await.unwrap();
+    let describe = |node: &PatroniNode| format!("{} {} {} {:?}", node.name, node.role, node.state, node.lag_bytes);
+    let nodes = Vec::from_iter(known.nodes().map(describe));
+    assert_eq!(nodes, ["db1 Leader running None", "db2 Sync standby streaming Some(100)"]);
+    assert_eq!(fixture.console.operations.patroni(&fixture.permit().await).await.unwrap(), known.clusters);
+
+    fixture.console.stop().await;
+    fixture.delete_prefix("/db/pg/members/db2").await;
+    let mut fixture = fixture.restart().await;
+    assert_eq!(fixture.losses().await, [], "a restart of the replica takes a while");
+    fixture.clock.advance(5 * MINUTE);
+    assert_eq!(fixture.wait_for_loss(Code::PatroniReplicaLost).await.subject, "/db/pg/");
+    fixture.accept(Code::PatroniReplicaLost).await.unwrap();
+    assert_eq!(fixture.losses().await, []);
+
+    fixture.etcd.member_mut(0).kill();
+    let fixture = fixture.restart().await;
+    until(SETTLE_TIMEOUT, "the outage names the Patroni cluster", async || {
+        fixture.console.monitoring.refresh().await.unwrap();
+        let findings = fixture.console.monitoring.cluster_findings(&fixture.permit().await).unwrap();
+        findings
+            .iter()
+            .map(|status| &status.finding.impact)
+            .any(|text| text.contains("Patroni") && text.ends_with(": pg."))
+    })
+    .await;
+    let known = fixture.console.operations.patroni_health(&fixture.permit().await).await.unwrap();
+    assert_eq!(known.nodes().count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@
 
 mod census;
 mod data;
+mod failover;
 mod folder;
 mod loss;
 mod own;
@@ -14,11 +15,13 @@ mod tolerance;
 
 pub use census::Census;
 pub use data::{DataReading, ExpectedData, KeyCount, RaftLog, Witness};
+pub use failover::ExpectedFailover;
 pub use loss::{DataLoss, DataLossKind};
 pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
 pub use tolerance::{ExpectedTolerance, ExpectedVoter};
 
 use super::baseline::VolumeChange;
+use super::patroni::KnownPatroni;
 use super::{CORRUPT, ClusterView};
 use crate::backups::before_loss::BackupsBeforeLoss;
 use crate::backups::protection::is_comparable;
@@ -50,6 +53,10 @@ pub struct Expected {
     pub failure: Option<ComparisonFailure>,
     /// The key prefix of each Patroni cluster that had a leader, and since when it has none.
     pub patroni: BTreeMap<String, Option<Timestamp>>,
+    /// By the key prefix of the Patroni cluster.
+    pub failover: BTreeMap<String, ExpectedFailover>,
+    /// `None` until the keys have been read.
+    pub known_patroni: Option<KnownPatroni>,
 }
 
 /// Each attempt to read the keys has failed, from `since` to `until`.
@@ -58,14 +65,6 @@ pub struct ComparisonFailure {
     pub since: Timestamp,
     pub until: Timestamp,
     pub error: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PatroniState {
-    HasLeader,
-    NoLeader,
-    Paused,
-    Removed,
 }
 
 /// What the cluster is now.
@@ -95,6 +94,11 @@ pub struct Losses {
     pub volumes: Vec<(String, VolumeChange)>,
     /// The key prefix of each Patroni cluster without a leader, and since when.
     pub patroni: Vec<(String, Timestamp)>,
+    pub patroni_without_replica: Vec<(String, Timestamp)>,
+    pub paused_patroni: Vec<(String, Timestamp)>,
+    /// The names of all Patroni clusters. A support bundle omits them.
+    #[serde(skip)]
+    pub patroni_names: Vec<String>,
 }
 
 /// The worst loss of a cluster that is neither repaired nor accepted.
@@ -112,7 +116,8 @@ pub struct LossSummary {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AcceptLoss {
-    /// The finding: `data_lost`, `keys_deleted`, `tolerance_lost`, `volume_lost` or `patroni_leader_lost`.
+    /// The finding: `data_lost`, `keys_deleted`, `tolerance_lost`, `volume_lost`, `patroni_leader_lost` or
+    /// `patroni_replica_lost`.
     pub code: FindingCode,
     /// The finding's subject. Null accepts only the oldest `data_lost` or `keys_deleted`, and all findings of another code.
     #[serde(default)]
@@ -169,7 +174,7 @@ impl Expected {
         next.follow_own_changes(observed);
         if let Some(reading) = observed.data.filter(|_| has_comparable_data(observed.view, observed.operations)) {
             next.compare_data(reading, observed);
-            next.compare_patroni(reading, observed.now);
+            next.compare_patroni(reading, observed);
         }
         next
     }
@@ -238,15 +243,30 @@ impl Expected {
         self.last_loss_number > earlier.last_loss_number
     }
 
-    fn compare_patroni(&mut self, reading: &DataReading, now: Timestamp) {
-        for (prefix, state) in &reading.patroni {
-            match (state, self.patroni.get_mut(prefix)) {
-                (PatroniState::HasLeader, _) => _ = self.patroni.insert(prefix.clone(), None),
-                (PatroniState::NoLeader, Some(since)) => _ = since.get_or_insert(now),
-                (PatroniState::Paused, Some(since)) => *since = None,
-                (PatroniState::Removed, _) | (_, None) => _ = self.patroni.remove(prefix),
-            }
+    fn compare_patroni(&mut self, reading: &DataReading, observed: &Observed<'_>) {
+        let (leaderless, failover) = (std::mem::take(&mut self.patroni), std::mem::take(&mut self.failover));
+        for cluster in &reading.patroni {
+            let prefix = cluster.scope.prefix();
+            let since = match leaderless.get(&prefix) {
+                _ if cluster.scope.leader.is_some() => Some(None),
+                known => known.map(|since| (!cluster.scope.paused).then_some(since.unwrap_or(observed.now))),
+            };
+            self.patroni.extend(since.map(|since| (prefix.clone(), since)));
+
+            let next = failover.get(&prefix).copied().unwrap_or_default().compare(cluster, observed);
+            self.failover.insert(prefix, next);
         }
+        self.known_patroni = Some(KnownPatroni { clusters: reading.patroni.clone(), read_at: observed.now });
+    }
+
+    /// The key prefixes of the known Patroni clusters. The record of an earlier release has only those with a leader.
+    pub fn patroni_prefixes(&self) -> BTreeSet<String> {
+        self.patroni.keys().chain(self.failover.keys()).cloned().collect()
+    }
+
+    /// Forgets all that was read from the keys, except for the open losses.
+    pub fn forget_keys(&mut self) {
+        (self.data, self.patroni, self.failover, self.known_patroni) = Default::default();
     }
 
     /// The keys that the next reading must look up.
@@ -263,7 +283,8 @@ impl Expected {
     /// When the record changes even if the cluster does not.
     pub fn due_at(&self) -> Option<Timestamp> {
         let tolerance = self.tolerance.as_ref().and_then(ExpectedTolerance::due_at);
-        tolerance.into_iter().chain(self.data.as_ref().and_then(ExpectedData::due_at)).min()
+        let failover = self.failover.values().filter_map(ExpectedFailover::due_at);
+        failover.chain(tolerance).chain(self.data.as_ref().and_then(ExpectedData::due_at)).min()
     }
 
     /// The last time before each open loss, and the time of the last reading.
@@ -285,7 +306,14 @@ impl Expected {
     pub fn losses(&self) -> Losses {
         let without_witnesses =
             |loss: &DataLoss| DataLoss { folder: loss.folder.clone(), witnesses: Vec::new(), ..*loss };
+        let failover = |since: fn(&ExpectedFailover) -> Option<Timestamp>| -> Vec<(String, Timestamp)> {
+            self.failover.iter().filter_map(|(prefix, record)| since(record).map(|at| (prefix.clone(), at))).collect()
+        };
+        let patroni_clusters = self.known_patroni.iter().flat_map(|known| &known.clusters);
         Losses {
+            patroni_without_replica: failover(ExpectedFailover::without_replica_since),
+            paused_patroni: failover(ExpectedFailover::paused_since),
+            patroni_names: patroni_clusters.map(|cluster| cluster.scope.name()).collect(),
             data_losses: self.data_losses.iter().map(|loss| (without_witnesses(loss), Default::default())).collect(),
             failure: self.failure.clone(),
             tolerance: self.tolerance.as_ref().filter(|tolerance| tolerance.is_lost()).cloned(),
@@ -321,6 +349,9 @@ impl Expected {
             }
             (FindingCode::ToleranceLost, Some(tolerance)) => tolerance.accept(),
             (FindingCode::PatroniLeaderLost, _) => _ = self.patroni.remove(subject),
+            (FindingCode::PatroniReplicaLost, _) => {
+                self.failover.get_mut(subject).into_iter().for_each(ExpectedFailover::accept_lost_replica);
+            }
             _ => {}
         }
     }

@@ -8,10 +8,12 @@ pub mod placement;
 pub mod reboot;
 pub mod removal;
 
+use crate::Timestamp;
 use crate::etcd::version::Version;
 use crate::operations::acceptance::PATRONI_OUTAGE;
 use crate::operations::plan::Check;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// A PostgreSQL cluster managed by Patroni.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,21 +43,113 @@ pub struct PatroniScope {
     pub synchronous_mode_strict: bool,
 }
 
+/// A Patroni cluster with its running nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PatroniCluster {
+    /// The scope and its settings.
+    #[serde(flatten)]
+    pub scope: PatroniScope,
+    /// The nodes that have a member key, by name.
+    pub nodes: Vec<PatroniNode>,
+}
+
+/// The Patroni clusters of an etcd cluster at one time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct KnownPatroni {
+    /// One entry for each scope or Citus group.
+    pub clusters: Vec<PatroniCluster>,
+    /// When the keys were read.
+    pub read_at: Timestamp,
+}
+
+/// A node's role, as `patronictl list` shows it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum PatroniRole {
+    /// Holds the leader key.
+    Leader,
+    /// Holds the leader key of a standby cluster.
+    StandbyLeader,
+    /// A synchronous replica.
+    SyncStandby,
+    /// A replica that takes part in quorum commits.
+    QuorumStandby,
+    /// Any other node.
+    #[default]
+    Replica,
+}
+
+impl PatroniRole {
+    pub fn is_leader(self) -> bool {
+        matches!(self, Self::Leader | Self::StandbyLeader)
+    }
+}
+
+impl fmt::Display for PatroniRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Leader => "Leader",
+            Self::StandbyLeader => "Standby leader",
+            Self::SyncStandby => "Sync standby",
+            Self::QuorumStandby => "Quorum standby",
+            Self::Replica => "Replica",
+        })
+    }
+}
+
 /// A running Patroni node, as it registers itself in its scope.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PatroniNode {
+    /// Node name.
     pub name: String,
-    /// The Patroni version that the node reports.
+    /// The node's role.
+    pub role: PatroniRole,
+    /// The Patroni version that the node reports; null if it reports none.
     pub version: Option<Version>,
     /// The names or addresses in the node's PostgreSQL and REST API URLs.
     pub addresses: Vec<String>,
     /// The replication state if the node reports one, or else the state of PostgreSQL.
     pub state: String,
+    /// The WAL that the node lacks, in bytes; null for the leader, and if a position is unknown.
+    pub lag_bytes: Option<u64>,
+    /// PostgreSQL's timeline; null if it is unknown.
+    pub timeline: Option<u64>,
+    /// Whether a changed setting needs a restart of PostgreSQL.
+    pub pending_restart: bool,
     /// Whether the node's tags keep it from becoming a synchronous replica.
     pub nosync: bool,
+    /// Whether the node's tags keep it from becoming the leader.
+    pub nofailover: bool,
+}
+
+impl KnownPatroni {
+    pub fn nodes(&self) -> impl Iterator<Item = &PatroniNode> {
+        self.clusters.iter().flat_map(|cluster| &cluster.nodes)
+    }
+}
+
+impl PatroniCluster {
+    /// Whether a replica receives WAL and may become the leader.
+    pub fn has_failover_candidate(&self) -> bool {
+        let can_take_over = |node: &PatroniNode| !node.role.is_leader() && !node.nofailover && node.works();
+        // Without a leader, an old primary looks like a replica.
+        self.scope.leader.is_some() && self.nodes.iter().any(can_take_over)
+    }
 }
 
 impl PatroniNode {
+    /// Whether PostgreSQL runs as the primary, or else receives WAL.
+    pub fn works(&self) -> bool {
+        match self.role {
+            PatroniRole::Leader => self.state == "running",
+            _ => self.is_streaming() || self.state == "in archive recovery",
+        }
+    }
+
     /// Whether the node is a working replica. Patroni reports the replication state from 3.0.4 on.
     pub fn is_streaming(&self) -> bool {
         self.state == "streaming"
@@ -119,9 +213,14 @@ impl PatroniScope {
         format!("{}{}/{group}", self.namespace, self.scope)
     }
 
-    fn command(&self, action: &str) -> String {
+    /// The `patronictl` command for this scope, quoted for a shell.
+    pub fn patronictl(&self, action: &str) -> String {
         let group = self.group.map(|group| format!(" --group {group}")).unwrap_or_default();
-        format!("`patronictl {action} {}{group}`", self.scope)
+        format!("patronictl {action} {}{group}", crate::shell::quote(&self.scope))
+    }
+
+    fn command(&self, action: &str) -> String {
+        format!("`{}`", self.patronictl(action))
     }
 
     /// Fails if stopping the whole etcd cluster for this long is certain to harm a running scope.
@@ -214,10 +313,10 @@ pub fn reboot_warnings(scopes: &[PatroniScope], outage: WriteOutage, uses_tls: b
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    pub(super) fn scope(retry_timeout: u32, failsafe_mode: bool) -> PatroniScope {
+    pub(crate) fn scope(retry_timeout: u32, failsafe_mode: bool) -> PatroniScope {
         PatroniScope {
             scope: "pg".into(),
             namespace: "/service/".into(),

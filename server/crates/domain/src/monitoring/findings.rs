@@ -18,6 +18,7 @@ mod losses;
 #[cfg(test)]
 mod model;
 mod parts;
+mod patroni;
 mod policy;
 mod readiness;
 mod renewal;

@@ -25,7 +25,7 @@ fn with_primary_on_lab2(mut survey: Survey) -> Survey {
         version: "4.0.6".parse().ok(),
         addresses: vec![survey.hosts[index].summary.address.clone()],
         state: state.into(),
-        nosync: false,
+        ..Default::default()
     };
     let nodes = [(0, "streaming"), (1, "running"), (2, "running")].map(node);
     let lookup = |host: &SurveyedHost| HostLookup { own: [host.summary.address.clone()].into(), ..Default::default() };

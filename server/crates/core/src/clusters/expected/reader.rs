@@ -67,7 +67,7 @@ impl DataReader {
                     self.readable.take_if(|_| error.is_denied());
                     if error.is_denied() && !knew_permissions {
                         // The record has keys that the console's etcd user may no longer read.
-                        (known.data, known.patroni) = Default::default();
+                        known.forget_keys();
                     }
                     return Err(error);
                 }

@@ -1,9 +1,9 @@
-//! Reads from one member what a comparison with the expected data needs. No value is read, apart from Patroni's
-//! configuration.
+//! Reads from one member what a comparison with the expected data needs. No value is read, apart from Patroni's state.
 
 use super::leased::LeasedRanges;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::expected::{Census, DataReading, Expected, PatroniState, RaftLog, Witness};
+use quorate_domain::clusters::expected::{Census, DataReading, Expected, RaftLog, Witness};
+use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
 use quorate_etcd::pager::{KeyRange, PageSize, RangePager};
@@ -51,14 +51,14 @@ pub(super) async fn read(
 
     let is_new_history = expected.data.as_ref().is_none_or(|data| data.is_replaced_in(&reading));
     leased.forget_if_outdated(is_new_history, now);
-    let mut patroni: BTreeSet<String> = expected.patroni.keys().cloned().collect();
+    let mut patroni = expected.patroni_prefixes();
     if let Some(census) = expected.census(Some(&reading).filter(|_| is_new_history || !is_census_due), now) {
         reading.census = Some(member.list(census, readable, leased, &mut patroni).await?);
         // Otherwise a deletion during the census would replace the witnesses without a trace.
         member.look_up_witnesses(expected, &mut reading).await?;
     }
 
-    reading.patroni = member.patroni_states(patroni).await?;
+    reading.patroni = member.patroni_clusters(&patroni).await?;
     reading.last_revision =
         client.range(&Range { serializable: true, ..probe }, TIMEOUT).await?.revision.unsigned_abs();
     Ok(reading)
@@ -83,12 +83,11 @@ struct Member<'a> {
 }
 
 impl Member<'_> {
-    async fn look_up(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Pair>, EtcdError> {
-        let (mut found, like, mut size) = (Vec::new(), keys_only(), KEYS_PER_TRANSACTION);
-        let mut rest = keys.as_slice();
+    async fn look_up(&self, ranges: &[Range]) -> Result<Vec<Pair>, EtcdError> {
+        let (mut found, mut rest, mut size) = (Vec::new(), ranges, KEYS_PER_TRANSACTION);
         while !rest.is_empty() {
-            let batch = Vec::from_iter(rest.iter().take(size).map(Vec::as_slice));
-            match self.client.get_many_like(&batch, &like, self.version, TIMEOUT).await {
+            let batch = &rest[..size.min(rest.len())];
+            match self.client.read_ranges(batch, self.version, TIMEOUT).await {
                 Err(error) if error.is_too_many_operations() && batch.len() > 1 => size = batch.len() / 2,
                 pairs => {
                     found.extend(pairs?);
@@ -100,8 +99,9 @@ impl Member<'_> {
     }
 
     async fn look_up_witnesses(&self, expected: &Expected, reading: &mut DataReading) -> Result<(), EtcdError> {
-        let keys = expected.witnesses().into_iter().map(|key| key.0.clone()).collect();
-        let found = self.look_up(keys).await?;
+        let keys =
+            Vec::from_iter(expected.witnesses().into_iter().map(|key| Range { from: key.0.clone(), ..keys_only() }));
+        let found = self.look_up(&keys).await?;
         reading.found = found.into_iter().map(|pair| (Key(pair.key.clone()), witness(pair))).collect();
 
         if let Some((lost, revision)) = expected.data.as_ref().and_then(|data| data.past_to_check(reading)) {
@@ -163,22 +163,9 @@ impl Member<'_> {
         Ok(census)
     }
 
-    async fn patroni_states(&self, prefixes: BTreeSet<String>) -> Result<Vec<(String, PatroniState)>, EtcdError> {
-        let key = |prefix: &str, name: &str| format!("{prefix}{name}").into_bytes();
-        let keys = prefixes.iter().flat_map(|prefix| ["leader", "config", "initialize"].map(|name| key(prefix, name)));
-        let found = self.look_up(keys.collect()).await?;
-
-        let mut states = Vec::new();
-        for prefix in prefixes {
-            let has = |name: &str| found.iter().any(|pair| pair.key == key(&prefix, name));
-            let state = match (has("config") && has("initialize"), has("leader")) {
-                (false, _) => PatroniState::Removed,
-                (true, true) => PatroniState::HasLeader,
-                (true, false) if self.client.is_patroni_paused(&prefix, TIMEOUT).await? => PatroniState::Paused,
-                (true, false) => PatroniState::NoLeader,
-            };
-            states.push((prefix, state));
-        }
-        Ok(states)
+    async fn patroni_clusters(&self, prefixes: &BTreeSet<String>) -> Result<Vec<PatroniCluster>, EtcdError> {
+        let ranges = Vec::from_iter(prefixes.iter().flat_map(|prefix| quorate_etcd::patroni_ranges(prefix)));
+        let found = self.look_up(&ranges).await?;
+        Ok(prefixes.iter().filter_map(|prefix| quorate_etcd::parse_patroni_cluster(prefix, &found)).collect())
     }
 }

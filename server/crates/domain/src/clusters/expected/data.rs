@@ -8,7 +8,7 @@ use super::folder::{DELETION_PAUSE_MILLIS, Emptying, Folder, Interval, LOOK_BACK
 use super::loss::{DataLoss, DataLossKind};
 use super::own::OwnDeletion;
 use crate::Timestamp;
-use crate::clusters::expected::PatroniState;
+use crate::clusters::patroni::PatroniCluster;
 use crate::keys::Key;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -47,7 +47,7 @@ pub struct DataReading {
     /// The console's etcd user cannot read all keys.
     pub is_partial: bool,
     pub census: Option<Census>,
-    pub patroni: Vec<(String, PatroniState)>,
+    pub patroni: Vec<PatroniCluster>,
 }
 
 /// The number of keys without a lease at the last census, and the reading that last confirmed them.

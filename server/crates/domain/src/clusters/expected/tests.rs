@@ -2,6 +2,7 @@
 
 mod folders;
 mod model;
+mod patroni;
 mod simulation;
 
 use super::*;
@@ -203,29 +204,6 @@ fn only_a_change_of_our_own_or_acceptance_ends_a_loss_of_tolerance() {
 
     cluster.record.accept(FindingCode::ToleranceLost, "");
     assert_eq!(cluster.stay(1, 60), None);
-}
-
-#[test]
-fn patroni_cluster_is_reported_only_if_it_had_a_leader_and_should_have_one() {
-    use PatroniState::*;
-    let leaderless_after = |states: &[PatroniState]| {
-        let mut cluster = Simulation::new(3);
-        for state in states {
-            cluster.patroni = vec![("/service/pg/".into(), *state)];
-            cluster.poll();
-        }
-        let is_reported = !cluster.record.losses().patroni.is_empty();
-
-        cluster.record.accept(FindingCode::PatroniLeaderLost, "/service/pg/");
-        cluster.poll();
-        assert_eq!(cluster.record.losses().patroni, []);
-        is_reported
-    };
-
-    assert!(leaderless_after(&[HasLeader, NoLeader]) && leaderless_after(&[HasLeader, Paused, NoLeader]));
-    for states in [&[NoLeader][..], &[HasLeader, NoLeader, Paused], &[HasLeader, Removed, NoLeader], &[HasLeader]] {
-        assert!(!leaderless_after(states), "{states:?}");
-    }
 }
 
 #[test]

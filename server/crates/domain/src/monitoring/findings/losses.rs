@@ -11,25 +11,20 @@ use crate::operations::membership::MemberParams;
 use crate::operations::{OperationKind, OperationParams};
 use crate::plural::{format_count, join_with_and, pluralize, pluralize_grouped};
 
-/// Longer than a failover.
-const LEADERLESS_MILLIS: u64 = 60_000;
 const FAILING_MILLIS: u64 = 5 * 60_000;
 
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let losses = observed.losses;
-    let leaderless = losses.patroni.iter().filter(|(_, since)| observed.now.since(*since) >= LEADERLESS_MILLIS);
-
     let failure = losses.failure.as_ref().filter(|failure| failure.until.since(failure.since) >= FAILING_MILLIS);
 
     let mut findings = Vec::from_iter(losses.data_losses.iter().map(|(loss, kept)| data_finding(loss, kept, observed)));
     findings.extend(failure.map(failure_finding));
     findings.extend(losses.tolerance.as_ref().map(|tolerance| tolerance_finding(tolerance, observed)));
     findings.extend(losses.volumes.iter().map(|(member, change)| volume_finding(member, change)));
-    findings.extend(leaderless.map(|(prefix, since)| patroni_finding(prefix, *since)));
     findings
 }
 
-fn minute(at: Timestamp) -> String {
+pub(super) fn minute(at: Timestamp) -> String {
     format!("{} UTC", &at.to_utc_text()[..16])
 }
 
@@ -165,12 +160,4 @@ fn volume_finding(member: &str, change: &VolumeChange) -> Finding {
     Finding::new(Code::VolumeLost, Severity::Warning, format!("{member} works, but {}.", change.evidence()))
         .with_subject(member)
         .with_advice("Mount the disk as the manual shows, because the data on it is outdated.")
-}
-
-fn patroni_finding(prefix: &str, since: Timestamp) -> Finding {
-    let problem = format!("This Patroni cluster has had no leader since {}.", minute(since));
-    Finding::new(Code::PatroniLeaderLost, Severity::Warning, problem)
-        .with_subject(prefix)
-        .with_impact("PostgreSQL probably rejects writes.")
-        .with_advice("Check Patroni's log, and that its etcd endpoints are current members.")
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Comparison, Finding, FindingCode as Code, Inspection, Investigation, Severity, Thresholds, availability, causes,
-    explanations, fixes, integrity, losses, readiness, requests, resources, restoring, selection,
+    explanations, fixes, integrity, losses, patroni, readiness, requests, resources, restoring, selection,
 };
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupHealth, Snapshot};
@@ -124,6 +124,7 @@ fn apply_rules(observed: &ClusterObservation<'_>) -> Evaluation {
     findings.extend(overdue_maintenance(observed));
     findings.extend(integrity::findings(observed));
     findings.extend(losses::findings(observed));
+    findings.extend(patroni::findings(observed));
     findings.extend(requests::findings(observed));
     findings.extend(resources::findings(observed));
     findings.extend(readiness::findings(observed));

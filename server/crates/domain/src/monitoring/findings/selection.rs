@@ -41,6 +41,7 @@ pub(super) fn select(candidates: Vec<Finding>, observed: &ClusterObservation<'_>
         intent::withhold_destructive_fix(finding, observed);
         differences::add(finding, observed);
         commands::add(finding, observed);
+        super::patroni::name_affected(finding, &observed.losses.patroni_names);
         finding.shorten();
     }
 

@@ -125,6 +125,12 @@ findings! {
     PatroniLeaderLost = "patroni_leader_lost", "Patroni has no leader", "losses#patroni-without-a-leader",
         LOSS.hidden_by(&[C::NoQuorum, C::Unreachable]).failure().delays(15, 10),
         ["A known Patroni cluster has had no leader key for a minute, and is not paused", "Warning", "Check Patroni"];
+    PatroniReplicaLost = "patroni_replica_lost", "Patroni has no replica", "patroni#findings",
+        LOSS.hidden_by(&[C::NoQuorum, C::Unreachable]).delays(3, 10),
+        ["A Patroni cluster that had a replica has had none that can take over for five minutes", "Warning", "Start or repair a replica"];
+    PatroniPaused = "patroni_paused", "Patroni paused", "patroni#findings",
+        POLLS.dismissible().hidden_by(&[C::NoQuorum, C::Unreachable]).delays(3, 10),
+        ["A Patroni cluster has been paused for an hour outside the console's operations", "Warning", "Run `patronictl resume`"];
     LossDetectionFailed = "loss_detection_failed", "Cannot check for lost keys", "losses#failed-comparison",
         POLLS.hidden_by(&[C::NoQuorum, C::Unreachable, C::LoginFailed]).delays(3, 10),
         ["Each comparison of the keys with their record has failed for five minutes", "Warning", "Correct the quoted error"];

@@ -20,7 +20,7 @@ pub struct Simulation {
     /// Every change since the compaction, oldest first: its revision, the key and its earlier state.
     undo: Vec<(u64, Key, Option<Revisions>)>,
     compacted: u64,
-    pub patroni: Vec<(String, PatroniState)>,
+    pub patroni: Vec<crate::clusters::patroni::PatroniCluster>,
     pub is_partial: bool,
 
     pub record: Expected,
