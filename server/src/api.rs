@@ -101,6 +101,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(operations::get_operation))
         .routes(routes!(operations::get_operation_output))
         .routes(routes!(operations::stream_operation_events))
+        .routes(routes!(operations::list_operation_clients))
         .routes(routes!(operations::proceed_operation))
         .routes(routes!(operations::retry_operation))
         .routes(routes!(operations::skip_operation_step))

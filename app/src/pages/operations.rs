@@ -3,6 +3,7 @@
 pub(crate) mod approvals;
 mod move_status;
 pub(crate) mod operation;
+mod tls_clients;
 
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty};
 use crate::components::forms::{ButtonVariant, link_button};

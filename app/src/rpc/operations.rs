@@ -3,6 +3,7 @@
 use super::wire::calls;
 use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::cleanup::Leftovers;
+use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
 use quorate_domain::{ApprovalId, ClusterId, OperationId};
@@ -43,6 +44,12 @@ calls! {
 
     /// Applies a user action such as cancel, retry, skip, roll back or finish manually.
     operator fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary;
+
+    /// Checks which clients have moved to HTTPS, while `enable_tls` waits.
+    operator fn tls_clients(id: OperationId) -> ClientSurvey;
+
+    /// Continues a waiting operation, although the check named `accept` fails.
+    admin fn proceed_accepting(id: OperationId, accept: String) -> OperationSummary;
 
     /// Ends a host's maintenance, although its updates require a reboot.
     operator fn proceed_without_reboot(id: OperationId) -> OperationSummary;

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::act;
+use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::plan::{StartOutcome, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary, OutputLine};
 use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind};
@@ -184,6 +185,47 @@ async fn apply_action(
     Ok(Json(state.console.operations.apply_action(&caller.0, id, action).await?))
 }
 
+/// List the clients before plain HTTP closes
+///
+/// Checks which clients have moved to HTTPS while `enable_tls` waits, which takes up to 15 seconds. Returns 409 for any
+/// other operation.
+#[utoipa::path(get, path = "/api/v1/operations/{id}/clients", tag = "operations", params(("id" = OperationId, Path)),
+    responses((status = 200, body = ClientSurvey)))]
+pub async fn list_operation_clients(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<OperationId>,
+) -> Result<Json<ClientSurvey>, ApiProblem> {
+    let permit = state.console.auth.permit_operation::<act::ControlOperations>(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.tls_clients(&permit, &id).await?))
+}
+
+/// Query parameters for continuing an operation.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ProceedQuery {
+    /// The failed check to accept: `plain_http_clients`.
+    pub accept: Option<String>,
+}
+
+/// Continue an operation
+///
+/// Starts the step that is waiting for confirmation. `enable_tls` first checks the clients, and returns 409 if one is
+/// known not to have moved to HTTPS.
+#[utoipa::path(post, path = "/api/v1/operations/{id}/proceed", tag = "operations",
+    params(("id" = OperationId, Path), ProceedQuery), responses((status = 200, body = OperationSummary)))]
+pub async fn proceed_operation(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<OperationId>,
+    Params(query): Params<ProceedQuery>,
+) -> Result<Json<OperationSummary>, ApiProblem> {
+    match query.accept {
+        Some(accept) => Ok(Json(state.console.operations.proceed_accepting(&caller.0, &id, &accept).await?)),
+        None => apply_action(&state, &caller, &id, OperationAction::Proceed).await,
+    }
+}
+
 macro_rules! operation_action_handlers {
     ($($(#[$doc:meta])* $name:ident $path:literal $action:ident;)+) => {
         $(
@@ -202,10 +244,6 @@ macro_rules! operation_action_handlers {
 }
 
 operation_action_handlers! {
-    /// Continue an operation
-    ///
-    /// Starts the step that is waiting for confirmation.
-    proceed_operation "/api/v1/operations/{id}/proceed" Proceed;
     /// Retry the failed step of a paused operation
     retry_operation "/api/v1/operations/{id}/retry" Retry;
     /// Skip the failed step

@@ -6,6 +6,7 @@ use quorate_app::rpc::operations::{Calls, StartResult};
 use quorate_core::act;
 use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::cleanup::Leftovers;
+use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
 use quorate_domain::{ClusterId, OperationId, Problem, Scope};
@@ -58,6 +59,15 @@ impl Calls for RequestContext {
     async fn apply_action(&self, id: OperationId, choice: OperationAction) -> Result<OperationSummary, Problem> {
         let actor = self.actor()?;
         Ok(self.console.operations.apply_action(actor, &id, choice).await?)
+    }
+
+    async fn tls_clients(&self, id: OperationId) -> Result<ClientSurvey, Problem> {
+        let permit = self.console.auth.permit_operation::<act::ControlOperations>(self.actor()?, &id).await?;
+        Ok(self.console.operations.tls_clients(&permit, &id).await?)
+    }
+
+    async fn proceed_accepting(&self, id: OperationId, accept: String) -> Result<OperationSummary, Problem> {
+        Ok(self.console.operations.proceed_accepting(self.actor()?, &id, &accept).await?)
     }
 
     async fn proceed_without_reboot(&self, id: OperationId) -> Result<OperationSummary, Problem> {

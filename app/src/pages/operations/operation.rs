@@ -4,6 +4,7 @@
 //! the user's options.
 
 use super::move_status::move_panel;
+use super::tls_clients::{accept_button, clients_panel};
 use crate::clock::Clock;
 use crate::components::clusters::context::cluster_context;
 use crate::components::clusters::pending_operation::OLD_QUORUM_ADVICE;
@@ -62,6 +63,9 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         });
         cluster.filter(|_| role != Role::Viewer)
     });
+    let enables_tls = run.with_untracked(|r| r.detail.summary.kind == OperationKind::EnableTls.name());
+    let is_waiting = memo(move || run.with(|r| r.detail.summary.state == OperationState::Waiting));
+    let clients = (enables_tls && role != Role::Viewer).then(|| clients_panel(id.clone(), is_waiting));
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
         {browser_tab_title(title)}
@@ -74,6 +78,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         {status(run)}
         {outcome_note(run, has_old_quorum)}
         {move || waiting_move.get().map(move_panel)}
+        {clients}
         <OperationActions run=run id=id refetch=refetch has_old_quorum=has_old_quorum/>
         <section class="panel" aria-label="Steps">{steps}</section>
     }
@@ -339,7 +344,7 @@ fn OperationActions(
     let live = LiveStore::get();
     let confirming = RwSignal::new(None::<OperationAction>);
     let open = RwSignal::new(false);
-    let lock = id.clone();
+    let (lock, accept_cut_off) = (id.clone(), accept_button(id.clone(), task, refetch));
     let skip_reboot = Callback::new(move |()| {
         let lock = lock.clone();
         task.run(move || async move {
@@ -432,7 +437,8 @@ fn OperationActions(
         {move || other_actions()}
         <ProblemBox problem=task.problem/>
         {move || pending_reboot.with(Option::is_some).then(skip_reboot_button)}
-        <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" on_confirm=on_confirm>
+        {accept_cut_off}
+        <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" variant=ButtonVariant::Destructive on_confirm=on_confirm>
             <p>{move || explanation()}</p>
         </ConfirmDialog>
     }

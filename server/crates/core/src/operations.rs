@@ -19,6 +19,7 @@ mod progress;
 mod redaction;
 mod renewal;
 mod start;
+mod tls_clients;
 
 use crate::audit::Audit;
 use crate::auth::Auth;
@@ -263,12 +264,22 @@ impl Operations {
         id: &OperationId,
         choice: OperationAction,
     ) -> Result<OperationSummary, CoreError> {
-        self.authorize_and_apply(actor, id, choice, choice == OperationAction::Proceed).await
+        self.authorize_and_apply(actor, id, choice, choice == OperationAction::Proceed, None).await
     }
 
     /// Confirms the end of a host's maintenance, although its updates require a reboot.
     pub async fn proceed_without_reboot(&self, actor: &Actor, id: &OperationId) -> Result<OperationSummary, CoreError> {
-        self.authorize_and_apply(actor, id, OperationAction::Proceed, false).await
+        self.authorize_and_apply(actor, id, OperationAction::Proceed, false, None).await
+    }
+
+    /// Continues a waiting operation, although the check named `accept` fails.
+    pub async fn proceed_accepting(
+        &self,
+        actor: &Actor,
+        id: &OperationId,
+        accept: &str,
+    ) -> Result<OperationSummary, CoreError> {
+        self.authorize_and_apply(actor, id, OperationAction::Proceed, true, Some(accept)).await
     }
 
     async fn authorize_and_apply(
@@ -277,6 +288,7 @@ impl Operations {
         id: &OperationId,
         choice: OperationAction,
         needs_reboot_check: bool,
+        accept: Option<&str>,
     ) -> Result<OperationSummary, CoreError> {
         let permission = match self.store.operation(id).await? {
             Some(row) => required_permission(choice, &row, actor),
@@ -322,8 +334,12 @@ impl Operations {
         if needs_reboot_check {
             self.refuse_before_required_reboot(id).await?;
         }
+        let object = match choice {
+            OperationAction::Proceed => self.check_tls_clients(&row, accept).await?,
+            _ => row.title.clone(),
+        };
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
-        self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &row.title)).await?;
+        self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &object)).await?;
         self.operation_summary(id).await
     }
 

@@ -6,6 +6,7 @@ pub mod adopt;
 pub mod approval;
 mod claims;
 pub mod cleanup;
+pub mod clients;
 pub mod defrag_schedule;
 pub mod host_maintenance;
 pub mod install;

@@ -110,6 +110,11 @@ impl Planner {
                 .extend(scopes.iter().map(|scope| NO_GATEWAY.failure(scope.name(), message, "Keep the gateway on")));
         }
 
+        if kind == OperationKind::EnableTls {
+            for confirmation in plan.steps.iter_mut().filter_map(|step| step.confirmation.as_mut()) {
+                confirmation.prompt += &patroni::restart_instructions(scopes);
+            }
+        }
         if kind == OperationKind::RestoreInPlace {
             restore::keep_state(scopes, plan);
         }

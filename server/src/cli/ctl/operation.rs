@@ -7,6 +7,8 @@ use super::names;
 use super::print::{self, Format, table};
 use clap::{Args, Subcommand};
 use quorate_domain::OperationId;
+use quorate_domain::operations::acceptance::PLAIN_HTTP_CLIENTS;
+use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationState, OperationSummary, StepState};
 use serde_json::json;
 
@@ -25,7 +27,15 @@ pub(super) enum OperationCommand {
     /// Roll back an operation
     Rollback(ActionArgs),
     /// Start the step that awaits confirmation
-    Continue(ActionArgs),
+    Continue {
+        #[command(flatten)]
+        args: ActionArgs,
+        /// Accept a failed check
+        #[arg(long, value_name = "CHECK", value_parser = [PLAIN_HTTP_CLIENTS.check])]
+        accept: Option<String>,
+    },
+    /// List the clients of a waiting enable_tls, and whether they have moved to HTTPS
+    Clients(OperationSelector),
     /// Pause a running operation before its next step
     Cancel(ActionArgs),
 }
@@ -46,6 +56,7 @@ pub(super) struct ActionArgs {
 
 impl OperationCommand {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
+        let mut query = String::new();
         let (args, action, expected_state) = match self {
             Self::List { cluster } => {
                 let operations = list(client, cluster.as_deref(), true).await?;
@@ -75,10 +86,16 @@ impl OperationCommand {
                 let id = target.detail(client).await?.summary.id;
                 return follow(client, format, &id, OperationState::Done).await.map(|_| ());
             }
+            Self::Clients(target) => {
+                return show_clients(client, format, &target.detail(client).await?.summary.id).await;
+            }
             Self::Retry(args) => (args, OperationAction::Retry, OperationState::Done),
             Self::Skip(args) => (args, OperationAction::Skip, OperationState::Done),
             Self::Rollback(args) => (args, OperationAction::Undo, OperationState::RolledBack),
-            Self::Continue(args) => (args, OperationAction::Proceed, OperationState::Done),
+            Self::Continue { args, accept } => {
+                query = accept.map(|check| format!("?accept={check}")).unwrap_or_default();
+                (args, OperationAction::Proceed, OperationState::Done)
+            }
             Self::Cancel(args) => (args, OperationAction::Cancel, OperationState::Stuck),
         };
         let detail = args.target.detail(client).await?;
@@ -94,7 +111,7 @@ impl OperationCommand {
         }
         print::stderr(&format_detail(&detail));
         args.confirm.prompt_for_confirmation(None)?;
-        client.post::<OperationSummary>(&format!("/operations/{id}/{}", action.as_str()), &json!({})).await?;
+        client.post::<OperationSummary>(&format!("/operations/{id}/{}{query}", action.as_str()), &json!({})).await?;
         follow(client, format, id, expected_state).await.map(|_| ())
     }
 }
@@ -113,6 +130,16 @@ impl OperationSelector {
         };
         client.get(&format!("/operations/{id}")).await
     }
+}
+
+async fn show_clients(client: &Client, format: Format, id: &OperationId) -> Result<(), Failure> {
+    let survey: ClientSurvey = client.get(&format!("/operations/{id}/clients")).await?;
+    let rows = survey.clients.iter().map(|it| [it.name.clone(), it.status.label().to_owned(), it.reason.clone()]);
+    format.show(&survey, &table(["CLIENT", "STATUS", "REASON"], rows))?;
+    for gap in &survey.gaps {
+        print::stderr(gap);
+    }
+    Ok(())
 }
 
 async fn list(client: &Client, cluster: Option<&str>, host_tasks: bool) -> Result<Vec<OperationSummary>, Failure> {

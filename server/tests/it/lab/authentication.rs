@@ -44,8 +44,13 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
     let keys =
         [("/service/pg/config", "{}"), ("/service/pg/members/pg1", r#"{"version":"3.0.2"}"#), ("/registry/a", "x")];
     cluster.exec(0, &keys.map(|(key, value)| format!("{etcdctl} put {key} '{value}'")).join(" && ")).await;
+    let is_connected = "until ss -Htnp state established | grep -q etcdctl; do sleep 0.1; done";
+    cluster.exec(0, &format!("systemd-run --quiet --unit=watcher {etcdctl} watch /a; {is_connected}")).await;
     let without_users = cluster.plan(OPERATION_KIND, cluster.auth_params(true)).await;
     assert_eq!(without_users["checks"].find_by("name", "patroni_login")["verdict"], "fail");
+    let (host, failure) = (cluster.host(0), without_users["checks"].find_by("name", "client_login"));
+    let watcher = format!("etcdctl on {} ({})", host.name, host.address);
+    assert!(failure["verdict"] == "fail" && text(&failure["message"]).ends_with(&format!(": {watcher}")), "{failure}");
     let permissions = json!([{"key": "/service/", "access": "readwrite"}, {"key": "/old/", "access": "write"}]);
     cluster.put_auth_resource("etcd-roles/pg", json!({"permissions": permissions})).await;
     cluster.put_auth_resource("etcd-users/patroni", json!({"password": "patroni-password-1", "roles": ["pg"]})).await;
@@ -58,6 +63,8 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
     {
         assert!(checks.contains(expected), "{expected} in {checks}");
     }
+    assert!(checks.contains(&watcher) && !checks.contains("client_login"), "{checks}");
+    cluster.exec(0, "systemctl stop watcher").await;
     assert_eq!(
         ["patroni_login", "kubernetes"].map(|name| plan["checks"].find_by("name", name)["verdict"] == "fail"),
         [false, true]

@@ -22,6 +22,7 @@ pub use tolerance::{ExpectedTolerance, ExpectedVoter};
 
 use super::baseline::VolumeChange;
 use super::patroni::KnownPatroni;
+use super::patroni::leases::NodeLeases;
 use super::{CORRUPT, ClusterView};
 use crate::backups::before_loss::BackupsBeforeLoss;
 use crate::backups::protection::is_comparable;
@@ -57,6 +58,7 @@ pub struct Expected {
     pub failover: BTreeMap<String, ExpectedFailover>,
     /// `None` until the keys have been read.
     pub known_patroni: Option<KnownPatroni>,
+    pub patroni_leases: NodeLeases,
 }
 
 /// Each attempt to read the keys has failed, from `since` to `until`.
@@ -256,6 +258,7 @@ impl Expected {
             let next = failover.get(&prefix).copied().unwrap_or_default().compare(cluster, observed);
             self.failover.insert(prefix, next);
         }
+        self.patroni_leases = self.patroni_leases.follow(&reading.patroni, observed.now);
         self.known_patroni = Some(KnownPatroni { clusters: reading.patroni.clone(), read_at: observed.now });
     }
 
@@ -266,7 +269,7 @@ impl Expected {
 
     /// Forgets all that was read from the keys, except for the open losses.
     pub fn forget_keys(&mut self) {
-        (self.data, self.patroni, self.failover, self.known_patroni) = Default::default();
+        (self.data, self.patroni, self.failover, self.known_patroni, self.patroni_leases) = Default::default();
     }
 
     /// The keys that the next reading must look up.

@@ -4,6 +4,7 @@
 //! Settings" in Patroni's documentation), unless `failsafe_mode` is on and it reaches all replicas ("DCS Failsafe
 //! Mode").
 
+pub mod leases;
 pub mod placement;
 pub mod reboot;
 pub mod removal;
@@ -124,6 +125,9 @@ pub struct PatroniNode {
     pub nosync: bool,
     /// Whether the node's tags keep it from becoming the leader.
     pub nofailover: bool,
+    /// The lease of the member key, or 0.
+    #[serde(skip)]
+    pub lease: i64,
 }
 
 impl KnownPatroni {
@@ -291,6 +295,16 @@ pub fn tls_restart_warning(scopes: &[PatroniScope]) -> Option<String> {
             commands.join(", ")
         )
     })
+}
+
+/// The sentences to append to a prompt that asks for a restart of all clients.
+pub fn restart_instructions(scopes: &[PatroniScope]) -> String {
+    let commands = |action: &str| Vec::from_iter(scopes.iter().map(|scope| scope.command(action))).join(", ");
+    format!(
+        " Run {} before you restart Patroni, or PostgreSQL stops. Run {} when the operation is done.",
+        commands("pause --wait"),
+        commands("resume --wait")
+    )
 }
 
 /// Returns the warnings to show before hosts go down. They never advise a pause, because a paused Patroni does not

@@ -139,9 +139,14 @@ pub const ABANDONED_WRITES: Acceptance =
 
 pub const REPEATED_REVERT: Acceptance = Acceptance::listed(&[Kind::RevertChange], "repeated_revert", "Revert again");
 
+/// It is given with the confirmation, so no plan offers it.
+pub const PLAIN_HTTP_CLIENTS: Acceptance =
+    Acceptance::listed(&[Kind::EnableTls], "plain_http_clients", "Accept that these clients lose access");
+
 const ALL: &[Acceptance] = &[
     BROKEN_CLIENTS,
     Acceptance { check: "patroni_login", ..BROKEN_CLIENTS },
+    Acceptance { check: "client_login", ..BROKEN_CLIENTS },
     Acceptance { check: "kubernetes", ..BROKEN_CLIENTS },
     Acceptance { check: "v2_data", ..BROKEN_CLIENTS },
     LOW_QUOTA,

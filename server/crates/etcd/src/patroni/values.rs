@@ -6,12 +6,12 @@ use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniRole
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The values by their keys below the cluster's prefix.
-pub(super) struct ScopeKeys<'a>(BTreeMap<&'a [u8], &'a [u8]>);
+/// The pairs by their keys below the cluster's prefix.
+pub(super) struct ScopeKeys<'a>(BTreeMap<&'a [u8], &'a Pair>);
 
 impl<'a> ScopeKeys<'a> {
     pub fn new(prefix: &str, pairs: &'a [Pair]) -> Self {
-        let entry = |pair: &'a Pair| Some((pair.key.strip_prefix(prefix.as_bytes())?, pair.value.as_slice()));
+        let entry = |pair: &'a Pair| Some((pair.key.strip_prefix(prefix.as_bytes())?, pair));
         Self(pairs.iter().filter_map(entry).collect())
     }
 
@@ -20,7 +20,7 @@ impl<'a> ScopeKeys<'a> {
     }
 
     fn json(&self, name: &str) -> Value {
-        self.0.get(name.as_bytes()).and_then(|value| serde_json::from_slice(value).ok()).unwrap_or_default()
+        self.0.get(name.as_bytes()).and_then(|pair| serde_json::from_slice(&pair.value).ok()).unwrap_or_default()
     }
 
     pub fn cluster(&self, (namespace, scope, group): (&str, &str, Option<u32>)) -> PatroniCluster {
@@ -39,7 +39,7 @@ impl<'a> ScopeKeys<'a> {
             ttl: setting(&config["ttl"]).parse().unwrap_or(30),
             retry_timeout: setting(&config["retry_timeout"]).parse().unwrap_or(10),
             failsafe_mode: is_on(&config["failsafe_mode"]),
-            leader: self.0.get(b"leader".as_slice()).map(|name| String::from_utf8_lossy(name).into_owned()),
+            leader: self.0.get(b"leader".as_slice()).map(|pair| String::from_utf8_lossy(&pair.value).into_owned()),
             initialized: self.has(INITIALIZE_KEY),
             paused: is_on(&config["pause"]),
             synchronous_mode_strict: is_synchronous && is_on(&config["synchronous_mode_strict"]),
@@ -58,9 +58,9 @@ impl<'a> ScopeKeys<'a> {
         };
 
         let leader_position = self.leader_position();
-        let nodes = self.0.iter().filter_map(|(key, value)| {
+        let nodes = self.0.iter().filter_map(|(key, pair)| {
             let name = String::from_utf8_lossy(key.strip_prefix(b"members/")?);
-            Some(node(&name, role(&name), &serde_json::from_slice(value).unwrap_or_default(), leader_position))
+            Some(node(&name, role(&name), pair, leader_position))
         });
         let nodes = nodes.collect();
         PatroniCluster { scope, nodes }
@@ -73,7 +73,8 @@ impl<'a> ScopeKeys<'a> {
     }
 }
 
-fn node(name: &str, role: PatroniRole, member: &Value, leader_position: Option<u64>) -> PatroniNode {
+fn node(name: &str, role: PatroniRole, pair: &Pair, leader_position: Option<u64>) -> PatroniNode {
+    let member: Value = serde_json::from_slice(&pair.value).unwrap_or_default();
     let text = |field: &str| member[field].as_str();
     let replication_state = text("replication_state").filter(|_| role != PatroniRole::Leader);
     let positions = leader_position.zip(position(&member["xlog_location"])).filter(|_| !role.is_leader());
@@ -89,6 +90,7 @@ fn node(name: &str, role: PatroniRole, member: &Value, leader_position: Option<u
         pending_restart: is_on(&member["pending_restart"]),
         nosync: is_excluded(&member["tags"], "nosync", "sync_priority"),
         nofailover: is_excluded(&member["tags"], "nofailover", "failover_priority"),
+        lease: pair.lease,
     }
 }
 

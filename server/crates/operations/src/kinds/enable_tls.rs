@@ -2,6 +2,7 @@
 //! switch the peer URLs to HTTPS, and disable HTTP. Before the last pass, the operation waits for the user to switch
 //! the clients to HTTPS. Every step can be rolled back.
 
+mod clients;
 mod stages;
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
@@ -256,8 +257,9 @@ impl TlsMigration<'_> {
         let mut confirmation = Some(Confirmation {
             label: "Close plain HTTP".into(),
             prompt: format!(
-                "The members serve HTTP and HTTPS. Give every client a certificate from the Security tab, and switch it to \
-                 {}. Clients can need a restart for this change. When you continue, clients that still use HTTP lose access.",
+                "The members serve HTTP and HTTPS. Install each application's download now, and restart the application. \
+                 Any other client needs a certificate from the Security tab, and the endpoints {}. When you continue, \
+                 clients that still use HTTP lose access.",
                 self.target.endpoints()
             ),
         });

@@ -60,7 +60,7 @@ async fn read_auth_facts(planner: &Planner, context: &PlanningContext, enabling:
     if !enabling {
         return Ok(AuthFacts { auth, ..AuthFacts::default() });
     }
-    let clients = DetectedClients::read(&client, &planner.patroni_namespaces(&target.name).await).await;
+    let clients = DetectedClients::read(planner, context, &client).await;
     let has_http_members = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
     let withholds_password = has_http_members && client.endpoint().access.has_tls();
     let login = client.login_user().map(str::to_owned);

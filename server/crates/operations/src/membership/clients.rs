@@ -1,5 +1,9 @@
 //! Names the clients that are connected to a member, including those on the members' own hosts.
 
+mod survey;
+
+pub(crate) use survey::{Connections, survey_connections};
+
 use super::{ClusterMember, PlanningContext};
 use crate::error::CallError;
 use futures::future::join_all;

@@ -1,12 +1,17 @@
-//! Detects Patroni and Kubernetes from their keys in etcd, and reports how authentication affects them.
+//! Detects Patroni and Kubernetes from their keys in etcd, and other clients from their connections. Reports how
+//! authentication affects them.
 
+use crate::context::Planner;
+use crate::membership::{Connections, PlanningContext, survey_connections};
 use quorate_domain::clusters::patroni::{
-    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login_for_lease_renewal,
+    PATRONI_UPGRADE_ADVICE, PatroniCluster, PatroniNode, PatroniScope, describe_nodes,
+    etcd_requires_login_for_lease_renewal,
 };
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
 use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
+use quorate_domain::operations::clients::{ClientStatus, before_authentication, list_names};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
 use std::time::Duration;
@@ -16,27 +21,29 @@ const KUBERNETES_PREFIX: &str = "/registry/";
 
 #[derive(Default)]
 pub(super) struct DetectedClients {
-    pub patroni: Vec<(PatroniScope, Vec<PatroniNode>)>,
+    pub patroni: Vec<PatroniCluster>,
     kubernetes: bool,
+    connections: Connections,
 }
 
 #[quorate_macros::boxed_futures]
 impl DetectedClients {
-    pub async fn read(client: &MemberClient, namespaces: &[String]) -> Result<Self, EtcdError> {
-        let patroni = client.patroni_clusters(namespaces, REQUEST_TIMEOUT).await?;
+    pub async fn read(planner: &Planner, context: &PlanningContext, client: &MemberClient) -> Result<Self, EtcdError> {
+        let namespaces = planner.patroni_namespaces(&context.record.name).await;
+        let patroni = client.find_patroni_clusters(&namespaces, REQUEST_TIMEOUT).await?;
         let end = RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes());
         let count = client
             .range(&Range { end, count_only: true, ..Range::single(KUBERNETES_PREFIX) }, REQUEST_TIMEOUT)
             .await?
             .count;
-        Ok(Self { patroni, kubernetes: count > 0 })
+        Ok(Self { patroni, kubernetes: count > 0, connections: survey_connections(planner, context, false).await })
     }
 
     /// The checks for the detected clients. A client fails if no user would give it access. Otherwise it gets a warning,
     /// because the console cannot tell whether the client has that user's credentials.
     pub fn checks(&self, auth: &EtcdAuth, etcd: Version, uses_tls: bool) -> Vec<Check> {
-        let mut checks = Vec::new();
-        for (scope, nodes) in &self.patroni {
+        let mut checks = self.connection_checks(auth);
+        for PatroniCluster { scope, nodes } in &self.patroni {
             checks.push(patroni_login_check(scope, nodes, auth));
             checks.extend(patroni_version_check(scope, nodes, etcd));
         }
@@ -52,6 +59,28 @@ impl DetectedClients {
         }));
         checks
     }
+
+    /// The warning is always there, so that a client that comes or goes does not change the plan's digest.
+    fn connection_checks(&self, auth: &EtcdAuth) -> Vec<Check> {
+        let clients = before_authentication(&self.connections.all, &self.patroni, auth);
+        let unknown = list_names(clients.iter().filter(|client| client.status == ClientStatus::Unknown));
+        let mut lines = Vec::from_iter(unknown.map(|names| {
+            format!("Whether these clients have a login cannot be determined while authentication is off: {names}.")
+        }));
+        lines.extend(self.connections.gaps.iter().cloned());
+        lines.push("A client that is not connected now is not listed".into());
+        let advice = "Check that each client has the name and password of an etcd user";
+        let mut checks = vec![Check::new("connected_clients", "", Verdict::Warn, lines.join(" "), advice)];
+
+        // A Patroni cluster has its own check.
+        let others = clients.iter().filter(|it| it.status == ClientStatus::NotMoved && it.patroni_node.is_none());
+        checks.extend(list_names(others).map(|names| {
+            let message = format!("no etcd user exists, so these clients cannot log in: {names}");
+            let advice = "Use Add application for each client, unless it only reads /metrics or /health";
+            Check::new("client_login", "", Verdict::Fail, message, advice)
+        }));
+        checks
+    }
 }
 
 fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdAuth) -> Check {
@@ -63,13 +92,12 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
         format!("{nodes}: without an etcd login, Patroni demotes the primary and PostgreSQL becomes read-only");
     users.retain(|user| *user != ROOT);
     let user_advice = if users.is_empty() {
-        format!("Create a user with readwrite access to the prefix {prefix}")
+        format!("Use Add application to create a user with readwrite access to the prefix {prefix}")
     } else {
         format!("Users with access to {prefix}: {}", users.join(", "))
     };
-    let advice = format!(
-        "{user_advice}. Set username and password in the etcd3 section of every node and restart Patroni first"
-    );
+    let advice =
+        format!("{user_advice}. Set username and password in the etcd3 section of every node and reload Patroni first");
     Check::new("patroni_login", scope.name(), verdict, message, advice)
 }
 

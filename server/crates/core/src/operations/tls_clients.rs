@@ -1,0 +1,56 @@
+//! The check of the clients before `enable_tls` closes plain HTTP. It belongs to the confirmation and not to the plan,
+//! because the clients move while the operation waits.
+
+use crate::error::CoreError;
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
+use quorate_domain::operations::acceptance::{ACCEPT, PLAIN_HTTP_CLIENTS};
+use quorate_domain::operations::clients::ClientSurvey;
+use quorate_domain::operations::{OperationKind, OperationState};
+use quorate_domain::{OperationId, Problem, ProblemKind};
+use quorate_store::OperationRow;
+
+#[quorate_macros::boxed_futures]
+impl Operations {
+    /// Checks which clients have moved to HTTPS. Returns `Conflict` unless the operation waits to close plain HTTP.
+    pub async fn tls_clients(
+        &self,
+        permit: &Permit<act::ControlOperations>,
+        id: &OperationId,
+    ) -> Result<ClientSurvey, CoreError> {
+        self.load_permitted_operation(permit, id).await?;
+        let survey = self.survey_tls_clients(id).await?;
+        survey.ok_or_else(|| CoreError::conflict(format!("Operation {id} does not wait to close plain HTTP")))
+    }
+
+    /// Refuses a confirmation that would cut off a client, unless `accept` names that check. Returns the object of the
+    /// audit record.
+    pub(super) async fn check_tls_clients(
+        &self,
+        row: &OperationRow,
+        accept: Option<&str>,
+    ) -> Result<String, CoreError> {
+        if let Some(name) = accept {
+            if name != PLAIN_HTTP_CLIENTS.check || row.kind != OperationKind::EnableTls.name() {
+                let message = format!("Only enable_tls has a check to accept: {}", PLAIN_HTTP_CLIENTS.check);
+                return Err(Problem::field(ACCEPT, message).into());
+            }
+            return Ok(format!("{} (accepted: {name})", row.title));
+        }
+
+        let failure = self.survey_tls_clients(&row.id).await?.and_then(|survey| survey.check());
+        let Some(check) = failure else { return Ok(row.title.clone()) };
+        let problem = Problem { kind: ProblemKind::Conflict, ..Problem::field(ACCEPT, check.message) };
+        Err(problem.with_detail(format!("{}.", check.advice)).into())
+    }
+
+    async fn survey_tls_clients(&self, id: &OperationId) -> Result<Option<ClientSurvey>, CoreError> {
+        let summary = self.operation_summary(id).await?;
+        let waits = summary.state == OperationState::Waiting && summary.kind == OperationKind::EnableTls.name();
+        let Some(cluster) = summary.cluster.as_ref().filter(|_| waits) else { return Ok(None) };
+
+        let leases = self.clusters.expected(cluster, |record| record.patroni_leases.clone());
+        let planner = self.engine()?.planner();
+        Ok(Some(planner.tls_clients(cluster, &leases, summary.started_at, self.clock.now()).await?))
+    }
+}
