@@ -275,6 +275,32 @@ fn healthcheck_succeeds_against_a_console_that_serves_tls() {
 }
 
 #[test]
+fn first_ctl_command_explains_how_to_verify_a_self_signed_certificate() {
+    let dir = temp_dir();
+    add_user(dir.path(), "admin", "admin");
+    let token = create_token(dir.path());
+    let mut serve = ServeProcess::start_with(dir.path(), &["--tls-self-signed"]);
+    let url = format!("https://{}", serve.address);
+    let run_after = |commands: &str| {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-ec", &format!("{commands}\n\"$0\" ctl clusters"), env!("CARGO_BIN_EXE_quorate")]);
+        shell.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", dir.path());
+        shell.env("QUORATE_URL", &url).env("QUORATE_TOKEN", &token).output().expect("run")
+    };
+
+    let refused = run_after("");
+    assert_fails(&refused, "Cannot verify the console's certificate");
+    let advice = stderr_text(&refused);
+    let commands: Vec<&str> =
+        advice.lines().filter(|line| line.starts_with("  ") && !line.contains("journalctl")).collect();
+    let output = assert_ok(&run_after(&commands.join("\n")));
+    let (_, fingerprint) = output.lines().next().and_then(|line| line.split_once('=')).expect("a fingerprint");
+    let line = wait_for_line(&serve.log, "serving this certificate").expect("line");
+    assert!(fingerprint.len() == 95 && line.contains(fingerprint), "{fingerprint}: {line}");
+    serve.stop("-TERM");
+}
+
+#[test]
 fn incomplete_tls_flags_and_an_invalid_certificate_are_reported() {
     let dir = temp_dir();
     assert_fails(&run(dir.path(), &["serve", "--tls-cert", "cert.pem"]), "--tls-key");

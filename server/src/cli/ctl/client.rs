@@ -25,6 +25,8 @@ const RETRY_PERIOD: Duration = Duration::from_secs(120);
 pub(super) struct Client {
     http: reqwest_with_tls::Client,
     api_base_url: String,
+    /// The console's host and port.
+    address: String,
     /// The environment variable that sets a proxy for the console's URL.
     proxy_variable: Option<String>,
     /// Until the console has responded once, a failure probably means a wrong URL, and is not retried.
@@ -77,7 +79,9 @@ impl Client {
 
         let http = builder.build().map_err(|error| Failure::with_cause("Cannot create the HTTP client", &error))?;
         let root = url.as_str().trim_end_matches('/').trim_end_matches("/api/v1");
-        Ok(Self { http, api_base_url: format!("{root}/api/v1"), proxy_variable, has_responded: AtomicBool::new(false) })
+        let address = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(443));
+        let api_base_url = format!("{root}/api/v1");
+        Ok(Self { http, api_base_url, address, proxy_variable, has_responded: AtomicBool::new(false) })
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
@@ -141,7 +145,7 @@ impl Client {
             let result = self.http.request(method.clone(), format!("{}{path}", self.api_base_url)).send().await;
             // A patch job must outlast a console restart even on its first request, or it leaves its lock behind.
             if (method == Method::GET && !self.has_responded.load(Ordering::Relaxed))
-                || result.as_ref().is_ok_and(|response| !is_gateway_error(response))
+                || result.as_ref().map_or_else(is_untrusted_certificate, |response| !is_gateway_error(response))
             {
                 return result;
             }
@@ -158,6 +162,10 @@ impl Client {
 
     async fn check(&self, result: reqwest_with_tls::Result<Response>) -> Result<Response, Failure> {
         let unreachable = match result {
+            Err(error) if is_untrusted_certificate(&error) => {
+                let failure = Failure::with_cause("Cannot verify the console's certificate", &error);
+                return Err(failure.with_hint(&certificate_advice(&self.address)));
+            }
             Err(error) => Failure::with_cause("Cannot reach the console", &error),
             Ok(response) if is_gateway_error(&response) => Failure::error(format!(
                 "The console is unavailable: {} returned HTTP {}.",
@@ -177,6 +185,29 @@ impl Client {
             None => unreachable,
         })
     }
+}
+
+/// Whether no trusted CA has issued the certificate. After a renewal of a self-signed certificate with a new key, the
+/// issuer has a known name, but the signature differs.
+fn is_untrusted_certificate(error: &reqwest_with_tls::Error) -> bool {
+    // The error of rustls is inside `io::Error`s, whose `source` skips it.
+    let text = Failure::with_cause("", error).message;
+    ["UnknownIssuer", "BadSignature"].iter().any(|reason| text.contains(&format!("invalid peer certificate: {reason}")))
+}
+
+/// The fingerprint must come from the console's machine, because this connection is not trusted yet.
+fn certificate_advice(address: &str) -> String {
+    format!(
+        "\nIf a CA of your organization issued the certificate, set QUORATE_CA_FILE to that CA's file.\n\
+         A default installation has a self-signed certificate. Download it and print its fingerprint:\n\n  \
+         openssl s_client -connect {} </dev/null 2>/dev/null | openssl x509 -out ~/quorate.crt\n  \
+         openssl x509 -in ~/quorate.crt -noout -fingerprint -sha256\n\n\
+         Compare it with the fingerprint in the console's log. For a package, run on the console's machine:\n\n  \
+         sudo journalctl -u quorate | grep 'serving this certificate' | tail -n 1\n\n\
+         Only if both are the same, trust the certificate and repeat your command:\n\n  \
+         export QUORATE_CA_FILE=~/quorate.crt",
+        quorate_domain::shell::quote(address)
+    )
 }
 
 fn proxy_variable(scheme: &str) -> Option<String> {
