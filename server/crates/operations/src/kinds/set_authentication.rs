@@ -134,7 +134,7 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
         membership::verify_step(&target, &context.down_member_names(), &context.learner_names(), token),
     ];
     plan.confirm = Some(context.record.name.clone());
-    plan.checks.push(root_user_check(auth));
+    plan.notes.push(root_user_note(auth));
     if root_login.is_none() && auth.user(user).is_some() {
         let message = format!("the etcd user {user} exists and will be replaced by the console's user");
         plan.checks.push(Check::new(
@@ -169,13 +169,15 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
     ));
 }
 
-fn root_user_check(auth: &EtcdAuth) -> Check {
-    let (verdict, message) = match auth.user(ROOT) {
-        Some(_) => (Verdict::Pass, "the user root exists and keeps its password"),
-        None => (Verdict::Warn, "the user root will be created with a random password that is not stored"),
-    };
-    let advice = "Set the password of root on the Security tab, now or afterwards. You need it to manage etcd without the console";
-    Check::new("root_user", "", verdict, message, advice)
+fn root_user_note(auth: &EtcdAuth) -> String {
+    match auth.user(ROOT) {
+        Some(_) => "The user root exists and keeps its password.",
+        None => {
+            "The user root gets a random password, which is not stored. To manage etcd without the console, set the \
+             password of root on the Security tab afterwards."
+        }
+    }
+    .to_owned()
 }
 
 fn add_disable_steps(plan: &mut Plan, context: &PlanningContext, token: &str) {
