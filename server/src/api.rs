@@ -6,6 +6,7 @@
 pub mod caller;
 pub mod problem;
 
+mod applications;
 mod approvals;
 mod audit;
 mod auto_reclaim;
@@ -155,6 +156,8 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(certificates::issue_client_certificate))
         .routes(routes!(certificates::list_cluster_certificates))
         .routes(routes!(certificates::set_certificate_auto_renew))
+        .routes(routes!(applications::list_applications, applications::add_application))
+        .routes(routes!(applications::replace_application_credentials))
         .routes(routes!(etcd_users::get_etcd_auth))
         .routes(routes!(etcd_users::put_etcd_user, etcd_users::delete_etcd_user))
         .routes(routes!(etcd_users::put_etcd_role, etcd_users::delete_etcd_role))

@@ -3,6 +3,10 @@
 use super::wire::calls;
 use crate::session::SecretInput;
 use quorate_domain::ClusterId;
+use quorate_domain::clusters::applications::presets::ApplicationOptions;
+use quorate_domain::clusters::applications::{
+    Application, ApplicationDownload, NewApplication, NewApplicationCredentials,
+};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate};
@@ -45,6 +49,22 @@ calls! {
 
     /// Issues a client certificate. The console does not keep its key.
     admin fn issue_client_certificate(id: ClusterId, wanted: NewClientCertificate) -> ClientCertificate;
+
+    /// The applications that were added to the cluster.
+    admin fn applications(id: ClusterId) -> Vec<Application>;
+
+    /// Reads the presets for a new application from etcd.
+    admin fn application_options(id: ClusterId) -> ApplicationOptions;
+
+    /// Creates an etcd user, a role and a client certificate.
+    admin fn add_application(id: ClusterId, request: NewApplication) -> ApplicationDownload;
+
+    /// Gives an application a new password and certificate.
+    admin fn replace_application_credentials(
+        id: ClusterId,
+        name: String,
+        request: NewApplicationCredentials,
+    ) -> ApplicationDownload;
 
     /// Reads the users and roles from etcd.
     admin fn etcd_users(id: ClusterId) -> EtcdAuth;

@@ -7,6 +7,10 @@ use quorate_app::rpc::security::Calls;
 use quorate_app::session::SecretInput;
 use quorate_core::act;
 use quorate_core::keys::EtcdAuthChange;
+use quorate_domain::clusters::applications::presets::ApplicationOptions;
+use quorate_domain::clusters::applications::{
+    Application, ApplicationDownload, NewApplication, NewApplicationCredentials,
+};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
 use quorate_domain::pki::{
@@ -83,6 +87,31 @@ impl Calls for RequestContext {
     ) -> Result<ClientCertificate, Problem> {
         let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
         Ok(self.console.pki.issue_client_certificate(&permit, wanted).await?)
+    }
+
+    async fn applications(&self, id: ClusterId) -> Result<Vec<Application>, Problem> {
+        let permit = self.authorize_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.applications(&permit).await?)
+    }
+
+    async fn application_options(&self, id: ClusterId) -> Result<ApplicationOptions, Problem> {
+        let permit = self.authorize_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.application_options(&permit).await?)
+    }
+
+    async fn add_application(&self, id: ClusterId, request: NewApplication) -> Result<ApplicationDownload, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.add_application(&permit, request).await?)
+    }
+
+    async fn replace_application_credentials(
+        &self,
+        id: ClusterId,
+        name: String,
+        request: NewApplicationCredentials,
+    ) -> Result<ApplicationDownload, Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.replace_application_credentials(&permit, name, request).await?)
     }
 
     async fn etcd_users(&self, id: ClusterId) -> Result<EtcdAuth, Problem> {

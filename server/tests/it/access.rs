@@ -140,6 +140,11 @@ fn access_table() -> Vec<AccessRule> {
         row("get_etcd_role", "GET /clusters/c-none/etcd-roles/x", Admin),
         row("put_etcd_role", "PUT /clusters/c-none/etcd-roles/x", Admin).with_body(json!({"permissions": []})),
         row("delete_etcd_role", "DELETE /clusters/c-none/etcd-roles/x", Admin),
+        row("list_applications", "GET /clusters/c-none/applications", Admin),
+        row("add_application", "POST /clusters/c-none/applications", Admin)
+            .with_body(json!({"name": "x", "prefixes": []})),
+        row("replace_application_credentials", "POST /clusters/c-none/applications/x/credentials", Admin)
+            .with_body(json!({})),
         row("get_cluster_ca", "GET /clusters/c-none/ca", Viewer),
         row("import_cluster_ca", "PUT /clusters/c-none/ca", Admin).with_body(pair.clone()),
         row("get_member_certificate", "GET /clusters/c-none/member-certificates/m1", Viewer),

@@ -1,6 +1,7 @@
 //! HTTP integration tests of the console. Each test starts its own console, shares nothing and leaves nothing behind.
 
 mod access;
+mod applications;
 mod approvals;
 mod audit;
 mod audit_failure;

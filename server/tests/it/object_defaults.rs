@@ -73,6 +73,11 @@ async fn required_input_gives_every_object_the_preselected_values() {
             json!({"/given/retention": Retention::default(), "/given/drill_cron": default_drill_cron(),
                 "/given/drill_host": null, "/given/jitter_seconds": 0}),
         ),
+        (
+            "POST /clusters/{id}/applications",
+            json!({"name": "billing", "prefixes": ["/billing/"]}),
+            json!({"/application/tls": true, "/application/client": "grpc"}),
+        ),
         ("POST /clusters/{id}/snapshots", json!({}), json!({"/vault": vault})),
         ("POST /console/backups", json!({}), json!({"/vault": vault})),
         ("PUT /clusters/{id}/defrag-schedule", json!({}), json!({"/settings": DefragSettings::default()})),

@@ -82,7 +82,7 @@ impl Console {
         let history = History::new(&context, (&clusters,));
         let pki = Pki::new(&context, (&auth, &hosts, &clusters));
         let backups = Backups::new(&context, (&audit, &hosts, &clusters, &pki, &clusters.backup_clock()));
-        let keys = Keys::new(&context, (&audit, &auth, &clusters, &backups, &opened, &budget));
+        let keys = Keys::new(&context, (&audit, &auth, &clusters, &pki, &backups, &opened, &budget));
         let operations = Operations::new(&context, (&audit, &auth, &hosts, &clusters, &pki, &backups, &keys));
         let notifications = Notifications::new(&context, ());
         let jobs = Jobs::new(context.clone());

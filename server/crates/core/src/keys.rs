@@ -1,6 +1,7 @@
 //! Keys: browsing, editing, import and export. Both the console's key rules and etcd's permissions apply. Revealing a
 //! masked value is audited, and audit records never contain values.
 
+mod applications;
 mod browse;
 mod bulk_access;
 pub(crate) mod client;
@@ -42,6 +43,7 @@ use crate::backups::Backups;
 use crate::clusters::Clusters;
 use crate::context::area;
 use crate::error::CoreError;
+use crate::pki::Pki;
 use client::KeyClientCache;
 use quorate_domain::ClusterId;
 use quorate_keys::{IndexMaintainer, IndexMemoryBudget};
@@ -61,8 +63,8 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 area! {
     /// The keys of clusters and of opened snapshots.
-    Keys { audit: Audit, auth: Auth, clusters: Clusters, backups: Backups, opened: Arc<OpenedSnapshotRegistry>, budget: Arc<IndexMemoryBudget> }
-    state { caches: KeyCaches, planner: OnceLock<quorate_operations::Planner> }
+    Keys { audit: Audit, auth: Auth, clusters: Clusters, pki: Pki, backups: Backups, opened: Arc<OpenedSnapshotRegistry>, budget: Arc<IndexMemoryBudget> }
+    state { caches: KeyCaches, planner: OnceLock<quorate_operations::Planner>, application_changes: tokio::sync::Mutex<()> }
 }
 
 #[derive(Default)]

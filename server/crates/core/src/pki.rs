@@ -1,5 +1,6 @@
 //! The CAs and certificates of clusters. A CA's key never leaves the console.
 
+mod clients;
 mod inherit;
 mod served;
 mod work;
@@ -17,15 +18,12 @@ use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::names::check_name;
-use quorate_domain::pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate};
-use quorate_domain::{ClusterId, Problem, ProblemKind, Scope};
+use quorate_domain::pki::{CaSlot, ClusterPki, ImportCa, MemberCertificate};
+use quorate_domain::{ClusterId, Problem};
 use quorate_etcd::RawCredentials;
-use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, inspect_each, strict_client_warning, trusts};
+use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, strict_client_warning, trusts};
 use quorate_store::{CLUSTER_ACCESS_PURPOSE, CertificateName, Tx};
 use secrecy::ExposeSecret;
-
-/// The longest Common Name that RFC 5280 allows.
-const MAX_COMMON_NAME_CHARS: usize = 64;
 
 area! {
     Pki { auth: Auth, hosts: Hosts, clusters: Clusters }
@@ -81,13 +79,22 @@ impl Pki {
         let (pair, info) = (authority.pair(), inspect(&authority.pair().certificate)?);
         let mut tx = self.begin_tx_if_idle(&record).await?;
         let pki = self.load_cluster_pki(&record.id).await?;
+        let is_current = pki.current.as_ref().is_some_and(|current| current.fingerprint == info.fingerprint);
         let slot = match (record.scheme, ca.rotation) {
             (Scheme::Http, true) => {
                 let reason =
                     format!("{} does not use TLS. Import the CA without rotation, then enable TLS", record.name);
                 return Err(Problem::field("rotation", reason).into());
             }
-            (Scheme::Https, true) if pki.current.is_some_and(|current| current.fingerprint == info.fingerprint) => {
+            (Scheme::Http, false) if pki.current.is_some() && !is_current && !pki.clients.is_empty() => {
+                let reason = format!(
+                    "The certificates of {} come from the current CA, and would not work. Mark them as retired, import \
+                     the CA, and then give each client a new certificate",
+                    pki.clients.keys().cloned().collect::<Vec<_>>().join(", ")
+                );
+                return Err(Problem::field("certificate", reason).into());
+            }
+            (Scheme::Https, true) if is_current => {
                 return Err(Problem::field("certificate", "This CA is already the current CA").into());
             }
             (Scheme::Https, false) if !trusts(&pki.console_trust, &pair.certificate, self.now()) => {
@@ -158,58 +165,6 @@ impl Pki {
         let audit =
             audit_draft(permit.actor(), "cluster.auto_renew", &record).detail(if enabled { "on" } else { "off" });
         self.commit(tx, audit, &record).await
-    }
-
-    /// Issues a client certificate. Its key is not stored. Also works during an operation.
-    pub async fn issue_client_certificate(
-        &self,
-        permit: &Permit<act::RunDangerous>,
-        request: NewClientCertificate,
-    ) -> Result<ClientCertificate, CoreError> {
-        let (record, audit) = self.authorize(permit, "client_certificate.issue").await?;
-        for other in self.store.clusters_sharing_a_ca_with(&record.id).await? {
-            if self.auth.permit::<act::RunDangerous>(permit.actor(), Scope::Cluster(other)).await.is_err() {
-                let title = format!("{} shares its CA with a cluster that you do not administer", record.name);
-                let detail =
-                    "The certificate would be valid there too. Ask an admin of both clusters, or rotate the CA.";
-                return Err(Problem::new(ProblemKind::Forbidden, title).with_detail(detail).into());
-            }
-        }
-        check_name(&request.name).map_err(|reason| Problem::field("name", reason))?;
-        let user = request.user.unwrap_or_default();
-        if user.chars().count() > MAX_COMMON_NAME_CHARS || user.contains(char::is_control) {
-            let reason = format!("Use at most {MAX_COMMON_NAME_CHARS} characters and no control characters");
-            return Err(Problem::field("user", reason).into());
-        }
-        let pki = self.load_cluster_pki(&record.id).await?;
-        if pki.current.is_none() && !uses_tls(&record) {
-            return Err(CoreError::conflict(format!("{} has no CA. Import a CA, or enable TLS first", record.name)));
-        }
-        if self.clusters.check_clock().await?.follows_hosts {
-            return Err(CoreError::conflict(
-                "The certificate would have wrong dates, because the hosts contradict the console's clock. Correct the clock first",
-            ));
-        }
-
-        // During a CA rotation, issue from the next CA once the console trusts it. The console trusts the next CA only
-        // after all members do.
-        let trusted = inspect_each(&pki.console_trust);
-        let rotating = pki.next.iter().any(|next| trusted.iter().any(|ca| ca.fingerprint == next.fingerprint));
-        let authority = self.authority(&record.id, if rotating { CaSlot::Next } else { CaSlot::Current }).await?;
-        let pair = authority.issue_client(&request.name, &user, self.now())?;
-        let info = inspect(&pair.certificate)?;
-        let mut tx = self.store.begin().await?;
-        tx.put_client_certificate(&record.id, &request.name, info.not_after).await?;
-        audit.detail(&format!("{}, SHA-256 {}", info.subject, info.fingerprint)).write(&mut tx, self.now()).await?;
-        tx.commit().await?;
-        // Include the chains, because clients that use OpenSSL need a root.
-        let cluster_cas = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
-        Ok(ClientCertificate {
-            ca: bundle(cluster_cas.chain([pki.console_trust.as_str()])),
-            certificate: pair.certificate,
-            key: pair.key.expose_secret().to_owned(),
-            not_after: info.not_after,
-        })
     }
 
     /// Stops the expiry warnings for a client certificate. etcd still accepts the certificate.

@@ -2,6 +2,7 @@
 //! configured member, including unreachable ones. `core` collects the data.
 
 mod alarm;
+pub mod applications;
 pub mod at_work;
 pub mod banner;
 pub mod baseline;

@@ -1,6 +1,7 @@
 //! Registered clusters and their expected members. Names are unique, ignoring case, and a host has at most one member
 //! of each cluster. This is the inventory, not the live status.
 
+mod applications;
 mod baselines;
 pub(crate) mod events;
 pub(crate) mod expected;

@@ -87,7 +87,7 @@ impl Patroni {
              postgresql:\n  listen: 127.0.0.1:{port}\n  connect_address: 127.0.0.1:{port}\n  data_dir: {directory}/data\n  \
              bin_dir: {bin}\n  pgpass: {directory}/pgpass\n  parameters: {{unix_socket_directories: {directory}}}\n  \
              authentication: {{superuser: {{username: postgres}}, replication: {{username: replicator}}}}\n{}",
-            Connection { endpoints, directory, login }.patroni()
+            Connection { endpoints, directory, login, omitted_files: &[] }.patroni()
         );
         fs::write(self.dir.path().join("patroni.yml"), configuration).expect("written");
         let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("log");

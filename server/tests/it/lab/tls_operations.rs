@@ -1,6 +1,7 @@
 //! `enable_tls`, `renew_certificates` and `rotate_ca`, verified with etcdctl.
 
 mod soak;
+mod soak_applications;
 mod soak_patroni;
 
 use super::cluster::LabCluster;

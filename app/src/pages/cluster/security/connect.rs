@@ -8,8 +8,8 @@ use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
-use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Scheme, client_url};
+use quorate_domain::clusters::Scheme;
+use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, CLIENT_DIRECTORY, Connection, KEY_FILE, endpoints};
 use quorate_domain::pki::{ClientCertificate, ClusterPki, NewClientCertificate};
 
 const ETCDCTL: &str = "etcdctl";
@@ -19,8 +19,8 @@ const KUBE_APISERVER: &str = "kube-apiserver";
 pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_admin: bool) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let [client, user, name, directory] =
-        [ETCDCTL, "", "", "/etc/etcd-client"].map(|text| RwSignal::new(text.to_owned()));
-    let tls_and_endpoints = memo(move || view.with(|v| (v.scheme == Scheme::Https, endpoints(v))));
+        [ETCDCTL, "", "", CLIENT_DIRECTORY].map(|text| RwSignal::new(text.to_owned()));
+    let tls_and_endpoints = memo(move || view.with(|v| (v.scheme == Scheme::Https, endpoints(v, v.scheme))));
     let tls = memo(move || tls_and_endpoints.with(|(tls, _)| *tls));
     let has_ca = move || pki.with(|pki| pki.as_ref().is_some_and(|pki| pki.current.is_some() || pki.next.is_some()));
     let can_issue = memo(move || is_admin && tls.get() && has_ca());
@@ -30,7 +30,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
     let configuration = memo(move || {
         let (user, directory, (_, endpoints)) = (user.get(), directory.get(), tls_and_endpoints.get());
         let login = (!user.trim().is_empty() && !user_in_certificate.get()).then(|| (user.trim(), "PASSWORD"));
-        let connection = Connection { endpoints: &endpoints, directory: directory.trim(), login };
+        let connection = Connection { endpoints: &endpoints, directory: directory.trim(), login, omitted_files: &[] };
         match client.get().as_str() {
             PATRONI => connection.patroni(),
             KUBE_APISERVER => connection.kube_apiserver_flags(),
@@ -120,27 +120,17 @@ fn download_links(request: &NewClientCertificate, issued: &ClientCertificate) ->
     .boxed()
 }
 
-/// The voters' client URLs. They use the cluster's scheme, because members advertise `http` until `enable_tls` has
-/// finished.
-fn endpoints(view: &ClusterView) -> Vec<String> {
-    let endpoint = |member: &MemberView| {
-        let url = client_url(&member.client_urls, &member.peer_urls, None)?;
-        Some(format!("{}://{}", view.scheme.as_str(), url.split_once("://")?.1))
-    };
-    view.members.iter().filter(|member| member.role == MemberRole::Voter).filter_map(endpoint).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::sample;
 
     #[test]
-    fn endpoints_have_the_clusters_scheme_and_a_routable_address() {
-        let mut view = ClusterView { scheme: Scheme::Https, ..sample::view("demo", 2, 2) };
+    fn endpoints_have_the_given_scheme_and_a_routable_address() {
+        let mut view = sample::view("demo", 2, 2);
         view.members[0].client_urls = vec!["http://127.0.0.1:4001".into(), "http://db1:2379".into()];
         view.members[1].client_urls = vec!["https://0.0.0.0:2379".into()];
         view.members[1].peer_urls = vec!["https://[fd00::2]:2380".into()];
-        assert_eq!(endpoints(&view), ["https://db1:2379", "https://[fd00::2]:2379"]);
+        assert_eq!(endpoints(&view, Scheme::Https), ["https://db1:2379", "https://[fd00::2]:2379"]);
     }
 }

@@ -65,7 +65,7 @@ impl EtcdAuthChange {
             Self::PutUser { password, roles } => {
                 // Use a random password instead of `--no-password`, with which etcd would ignore every password set
                 // later.
-                let initial_password = password.clone().unwrap_or_else(|| hex::encode(random::bytes::<20>()).into());
+                let initial_password = password.clone().unwrap_or_else(random_password);
                 let added = auth.user(name).is_none() && etcd.add_user(name, &initial_password).await?;
                 let before = auth.user(name).map(|user| user.roles.as_slice()).unwrap_or_default();
                 let after = roles.as_deref().unwrap_or(before);
@@ -90,6 +90,10 @@ impl EtcdAuthChange {
             Self::DeleteRole => etcd.delete_role(name).await,
         }
     }
+}
+
+pub(super) fn random_password() -> SecretString {
+    hex::encode(random::bytes::<20>()).into()
 }
 
 fn roles_not_in<'a>(roles: &'a [String], others: &[String]) -> Vec<&'a String> {
@@ -188,11 +192,11 @@ impl Keys {
             tx.record_password_change(&record.id, name, self.now()).await?;
             tx.commit().await?;
         }
-        Ok(())
+        self.follow_etcd_auth_change(&record.id, name, change).await
     }
 }
 
-fn etcd_auth_problem(client: &KeyClient, error: EtcdError) -> CoreError {
+pub(super) fn etcd_auth_problem(client: &KeyClient, error: EtcdError) -> CoreError {
     if error.is_unresponsive() {
         client.mark_unreachable();
     }

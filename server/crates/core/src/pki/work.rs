@@ -3,12 +3,12 @@
 use super::{Pki, missing_ca_error};
 use crate::blocking::blocking;
 use crate::error::CoreError;
-use quorate_domain::pki::CaSlot;
+use quorate_domain::pki::{CaSlot, CertificateInfo};
 use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
 use quorate_operations::effect::Issuer;
 use quorate_pki::{Authority, KeyPair, KeyType, bundle, check_dates, inspect, inspect_each};
-use quorate_store::{CLUSTER_ACCESS_PURPOSE, CertificateName};
+use quorate_store::{CLUSTER_ACCESS_PURPOSE, CertificateName, Tx};
 
 #[quorate_macros::boxed_futures]
 impl Pki {
@@ -56,12 +56,25 @@ impl Pki {
     }
 
     pub(crate) async fn create_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
-        let (name, mut tx) = (CertificateName::Ca(slot), self.store.begin().await?);
-        if tx.certificate_with_key(cluster, &name).await?.is_none() {
-            let authority = Authority::generate(&format!("{cluster} {}", self.now().to_file_name_text()), self.now())?;
-            tx.put_certificate(cluster, &name, &authority.pair().certificate, &authority.pair().key).await?;
-        }
+        let mut tx = self.store.begin().await?;
+        self.generate_missing_ca(&mut tx, cluster, slot).await?;
         Ok(tx.commit().await?)
+    }
+
+    /// Returns the new CA, or `None` if `slot` already holds one.
+    pub(super) async fn generate_missing_ca(
+        &self,
+        tx: &mut Tx,
+        cluster: &ClusterId,
+        slot: CaSlot,
+    ) -> Result<Option<CertificateInfo>, CoreError> {
+        let name = CertificateName::Ca(slot);
+        if tx.certificate_with_key(cluster, &name).await?.is_some() {
+            return Ok(None);
+        }
+        let authority = Authority::generate(&format!("{cluster} {}", self.now().to_file_name_text()), self.now())?;
+        tx.put_certificate(cluster, &name, &authority.pair().certificate, &authority.pair().key).await?;
+        Ok(Some(inspect(&authority.pair().certificate)?))
     }
 
     pub(crate) async fn copy_ca(&self, from: &ClusterId, to: &ClusterId) -> Result<(), CoreError> {
@@ -80,9 +93,12 @@ impl Pki {
         Ok(tx.commit().await?)
     }
 
+    /// Keeps a current CA that has issued client certificates, so that they work after the next attempt to enable TLS.
     pub(crate) async fn discard_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.delete_certificate(cluster, &CertificateName::Ca(slot)).await?;
+        if slot == CaSlot::Next || !tx.has_client_certificates(cluster).await? {
+            tx.delete_certificate(cluster, &CertificateName::Ca(slot)).await?;
+        }
         Ok(tx.commit().await?)
     }
 

@@ -1,14 +1,26 @@
 //! Configuration that connects a client to a cluster.
 
+use super::{ClusterView, MemberRole, MemberView, Scheme, client_url};
 use crate::shell::quote;
 use std::fmt::Write as _;
 
+/// The suggested directory for TLS files on a client's host.
+pub const CLIENT_DIRECTORY: &str = "/etc/etcd-client";
 /// File name of the CA certificate.
 pub const CA_FILE: &str = "ca.crt";
 /// File name of the client certificate.
 pub const CERTIFICATE_FILE: &str = "client.crt";
 /// File name of the client's private key.
 pub const KEY_FILE: &str = "client.key";
+
+/// The voters' client URLs with `scheme`, because members advertise `http` until `enable_tls` has finished.
+pub fn endpoints(view: &ClusterView, scheme: Scheme) -> Vec<String> {
+    let endpoint = |member: &MemberView| {
+        let url = client_url(&member.client_urls, &member.peer_urls, None)?;
+        Some(format!("{}://{}", scheme.as_str(), url.split_once("://")?.1))
+    };
+    view.members.iter().filter(|member| member.role == MemberRole::Voter).filter_map(endpoint).collect()
+}
 
 /// The endpoints, TLS file location and login that a client uses to connect to a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +31,8 @@ pub struct Connection<'a> {
     pub directory: &'a str,
     /// The name and password of an etcd user.
     pub login: Option<(&'a str, &'a str)>,
+    /// The names of the TLS files that the client does not need.
+    pub omitted_files: &'a [&'a str],
 }
 
 impl Connection<'_> {
@@ -60,8 +74,9 @@ impl Connection<'_> {
 
     fn tls_file_settings(&self, names: [&'static str; 3]) -> Vec<(&'static str, String)> {
         let directory = self.directory.trim_end_matches('/');
-        let paths = [CA_FILE, CERTIFICATE_FILE, KEY_FILE].map(|file| format!("{directory}/{file}"));
-        if self.uses_tls() { names.into_iter().zip(paths).collect() } else { Vec::new() }
+        let files = names.into_iter().zip([CA_FILE, CERTIFICATE_FILE, KEY_FILE]);
+        let needed = files.filter(|(_, file)| self.uses_tls() && !self.omitted_files.contains(file));
+        needed.map(|(name, file)| (name, format!("{directory}/{file}"))).collect()
     }
 
     fn login(&self, [user_setting, password_setting]: [&'static str; 2]) -> Vec<(&'static str, String)> {
@@ -90,7 +105,7 @@ mod tests {
     #[test]
     fn client_settings_for_a_cluster_without_tls_contain_only_endpoints() {
         let endpoints = ["http://a:2379".to_owned(), "http://[fd00::1]:2379".to_owned()];
-        let connection = Connection { endpoints: &endpoints, directory: "/etc/tls", login: None };
+        let connection = Connection { endpoints: &endpoints, directory: "/etc/tls", login: None, omitted_files: &[] };
         assert_eq!(connection.etcdctl(), "export ETCDCTL_ENDPOINTS='http://a:2379,http://[fd00::1]:2379'\n");
         assert_eq!(
             connection.patroni(),
@@ -103,7 +118,7 @@ mod tests {
     fn generated_client_settings_quote_paths_and_credentials() {
         let endpoints = ["https://a:2379".to_owned()];
         let login = Some(("no", "it's \"$(x)\"\\\n"));
-        let connection = Connection { endpoints: &endpoints, directory: "/my tls/", login };
+        let connection = Connection { endpoints: &endpoints, directory: "/my tls/", login, omitted_files: &[] };
         let etcdctl = connection.etcdctl();
         assert!(etcdctl.contains("export ETCDCTL_KEY='/my tls/client.key'\n"), "{etcdctl}");
         assert!(etcdctl.ends_with("export ETCDCTL_PASSWORD='it'\\''s \"$(x)\"\\\n'\n"), "{etcdctl}");

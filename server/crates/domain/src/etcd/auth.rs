@@ -125,11 +125,16 @@ impl EtcdPermission {
         let key = &self.key;
         match self.range_end.as_ref().map(|end| (end, end.as_bytes())) {
             None if key.is_empty() => "all keys".to_owned(),
-            None => format!("prefix {key}"),
+            None => format!("prefix {}", key.label()),
             Some((_, [])) => format!("key {key}"),
             Some((_, [0])) => format!("all keys from {key}"),
             Some((end, _)) => format!("range [{key}, {end})"),
         }
+    }
+
+    fn contains(&self, key: &Key) -> bool {
+        let (first, end) = self.range();
+        first == key.0 || (first < key.0 && (end == [0] || key.0 < end))
     }
 
     fn covers(&self, prefix: &Key) -> bool {
@@ -169,6 +174,12 @@ impl EtcdAuth {
         };
         let others = self.users.iter().filter(|user| Some(&user.name) != self.console_user.as_ref());
         others.filter(allows).map(|user| user.name.as_str()).collect()
+    }
+
+    /// Whether some user has a permission for `key`. The role `root` does not count.
+    pub fn grants_access_to(&self, key: &Key) -> bool {
+        let roles = self.users.iter().flat_map(|user| &user.roles).filter(|role| *role != ROOT);
+        roles.filter_map(|role| self.role(role)).flat_map(|role| &role.permissions).any(|p| p.contains(key))
     }
 
     /// Checks that a user may have exactly these roles.
@@ -284,7 +295,8 @@ mod tests {
 
     #[test]
     fn permission_key_ranges_round_trip_and_have_readable_descriptions() {
-        let forms: [(&[u8], &[u8], &str); 5] = [
+        let forms: [(&[u8], &[u8], &str); 6] = [
+            (b"/a/ ", b"/a/!", "prefix /a/␣"),
             (b"/a/", b"/a0", "prefix /a/"),
             (b"\0", b"\0", "all keys"),
             (b"/a", b"", "key /a"),

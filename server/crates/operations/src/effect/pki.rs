@@ -117,6 +117,9 @@ impl PkiWork {
                 format!("generate the {} CA unless it exists; its key stays encrypted in the console", slot.as_str())
             }
             Self::CopyCa { from } => format!("copy the CA of cluster {from}; its key stays encrypted in the console"),
+            Self::DiscardCa { slot: CaSlot::Current } => {
+                "delete the current CA from the console, unless it has issued client certificates".into()
+            }
             Self::DiscardCa { slot } => format!("delete the {} CA from the console", slot.as_str()),
             Self::BackUpCredentials { .. } => "keep an encrypted copy of the console's client certificate".into(),
             Self::RestoreCredentials { .. } => "restore the console's previous client certificate".into(),

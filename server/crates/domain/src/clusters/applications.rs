@@ -1,0 +1,238 @@
+//! An application is an etcd user, a role and a client certificate with one name, and one download that configures its
+//! client.
+
+pub mod download;
+pub mod presets;
+
+use crate::etcd::auth::{CONSOLE_USER, EtcdAccess, EtcdAuth, EtcdPermission, ROOT};
+use crate::keys::{Key, is_invisible};
+use crate::names::check_name;
+use crate::{Problem, Timestamp};
+use serde::{Deserialize, Serialize};
+
+const MAX_PREFIXES: usize = 50;
+const PATRONI_DEFAULT_NAMESPACE: &[u8] = b"/service/";
+
+/// How an application talks to etcd, which decides the form of its certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ClientKind {
+    /// Patroni. The certificate has no Common Name.
+    Patroni,
+    /// etcdctl or a gRPC library. The certificate's Common Name is the etcd user.
+    Grpc,
+    /// Another client of etcd's JSON gateway. The certificate has no Common Name.
+    Gateway,
+}
+
+impl ClientKind {
+    pub const ALL: [Self; 3] = [Self::Patroni, Self::Grpc, Self::Gateway];
+
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Patroni => "Patroni",
+            Self::Grpc => "etcdctl or gRPC library",
+            Self::Gateway => "JSON gateway client",
+        }
+    }
+
+    /// The client that probably uses `prefixes`. `patroni` has the prefix of each Patroni cluster.
+    pub fn detect(prefixes: &[Key], patroni: &[Key]) -> Self {
+        let is_patroni = |prefix: &Key| {
+            // A new Patroni cluster has no keys yet.
+            prefix.0.starts_with(PATRONI_DEFAULT_NAMESPACE)
+                || patroni.iter().any(|scope| prefix.is_prefix_of(&scope.0) || scope.is_prefix_of(&prefix.0))
+        };
+        if prefixes.iter().any(is_patroni) { Self::Patroni } else { Self::Grpc }
+    }
+}
+
+/// An application that was added to a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Application {
+    /// The name of its etcd user, its role and its client certificate.
+    pub name: String,
+    /// The type of client.
+    pub client: ClientKind,
+    /// The key prefixes that it can read and write.
+    pub prefixes: Vec<Key>,
+    /// Whether its last download has HTTPS endpoints.
+    pub tls: bool,
+    /// When its last download was created.
+    pub issued_at: Timestamp,
+}
+
+impl Application {
+    /// Whether the application can read and write all keys with this prefix.
+    pub fn covers(&self, prefix: &Key) -> bool {
+        self.prefixes.iter().any(|own| own.is_prefix_of(prefix.as_bytes()))
+    }
+
+    pub fn permissions(&self) -> Vec<EtcdPermission> {
+        let permission =
+            |key: &Key| EtcdPermission { key: key.clone(), range_end: None, access: EtcdAccess::ReadWrite };
+        self.prefixes.iter().map(permission).collect()
+    }
+
+    /// Follows an edit of the application's role.
+    pub fn set_permissions(&mut self, permissions: &[EtcdPermission]) {
+        let writable = permissions.iter().filter(|p| p.range_end.is_none() && p.access == EtcdAccess::ReadWrite);
+        self.prefixes = writable.map(|permission| permission.key.clone()).collect();
+    }
+
+    /// The Common Name of the certificate. With authentication, the JSON gateway refuses every Common Name. A gRPC client
+    /// needs one: without it, etcd answers "permission denied" once authentication is enabled, and a running client
+    /// does not log in after that error.
+    pub fn common_name(&self) -> Option<&str> {
+        (self.client == ClientKind::Grpc).then_some(self.name.as_str())
+    }
+}
+
+/// A request to add an application.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewApplication {
+    /// The name of the etcd user, the role and the client certificate. No user or role may have it yet.
+    pub name: String,
+    /// The key prefixes that the application can read and write. A prefix must not be empty.
+    pub prefixes: Vec<Key>,
+    /// The type of client. The default is `patroni` for the keys of a Patroni cluster and below `/service/`, and
+    /// otherwise `grpc`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<ClientKind>,
+    /// Whether the download has HTTPS endpoints and a certificate. The default is true, unless the cluster uses plain
+    /// HTTP and TLS is marked as not needed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<bool>,
+}
+
+impl NewApplication {
+    /// Checks the request against the cluster's users and roles. If `is_retry`, an earlier attempt may have left a user
+    /// and a role of this name.
+    ///
+    /// # Errors
+    /// `Invalid` at `name` or `prefixes`.
+    pub fn check(&self, auth: &EtcdAuth, is_retry: bool) -> Result<(), Problem> {
+        check_name(&self.name)
+            .and_then(|()| check_name_is_free(&self.name, auth, is_retry))
+            .map_err(|reason| Problem::field("name", reason))?;
+        check_prefixes(&self.prefixes).map_err(|reason| Problem::field("prefixes", reason))
+    }
+}
+
+fn check_name_is_free(name: &str, auth: &EtcdAuth, is_retry: bool) -> Result<(), String> {
+    if [ROOT, CONSOLE_USER].contains(&name) || auth.console_user.as_deref() == Some(name) {
+        return Err(format!("The name {name} is reserved. Choose another name"));
+    }
+    // A leftover that somebody has connected to other users or roles is no longer the console's to delete.
+    let is_unused = auth.users.iter().all(|user| user.roles.iter().all(|role| (role == name) == (user.name == name)));
+    let existing = match (auth.user(name), auth.role(name)) {
+        _ if is_retry && is_unused => return Ok(()),
+        (Some(_), _) => "user",
+        (None, Some(_)) => "role",
+        (None, None) => return Ok(()),
+    };
+    Err(format!(
+        "The etcd {existing} {name} already exists. Choose another name. If you lost an application's download, select \
+         New download on the Security tab"
+    ))
+}
+
+fn check_prefixes(prefixes: &[Key]) -> Result<(), String> {
+    if prefixes.is_empty() || prefixes.len() > MAX_PREFIXES {
+        return Err(format!("Enter 1 to {MAX_PREFIXES} prefixes, such as /orders/"));
+    }
+    let is_blank = |c: char| c.is_whitespace() || is_invisible(c);
+    for (index, prefix) in prefixes.iter().enumerate() {
+        let text = String::from_utf8_lossy(prefix.as_bytes());
+        if prefix.is_empty() {
+            return Err("An empty prefix would allow all keys. Enter a prefix, such as /orders/".into());
+        } else if text.trim_matches(is_blank) != text {
+            return Err(format!("The prefix {} starts or ends with a space or an invisible character", prefix.label()));
+        } else if prefixes[..index].contains(prefix) {
+            return Err(format!("The prefix {} is listed twice", prefix.label()));
+        }
+    }
+    Ok(())
+}
+
+/// A request for a new password and certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewApplicationCredentials {
+    /// Whether the download has HTTPS endpoints and a certificate. The default is true if the cluster or the last
+    /// download uses TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<bool>,
+}
+
+/// An application's credentials and configuration. The console stores neither the password nor the key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ApplicationDownload {
+    /// The application.
+    pub application: Application,
+    /// The archive's file name.
+    pub file_name: String,
+    /// The `.tar.gz` archive in Base64.
+    pub archive: String,
+    /// When and how to install the archive, in paragraphs. Its `README.txt` has the same text.
+    pub instructions: Vec<String>,
+    /// The shell commands that unpack the archive on the client's host.
+    pub install_commands: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::etcd::auth::{EtcdRole, EtcdUser};
+
+    fn keys(prefixes: &[&str]) -> Vec<Key> {
+        prefixes.iter().map(|prefix| Key::raw(prefix)).collect()
+    }
+
+    fn refusal(name: &str, prefixes: &[&str], auth: &EtcdAuth, is_retry: bool) -> String {
+        let request = NewApplication { name: name.into(), prefixes: keys(prefixes), ..NewApplication::default() };
+        request.check(auth, is_retry).err().map(|problem| problem.title).unwrap_or_default()
+    }
+
+    #[test]
+    fn empty_padded_and_repeated_prefixes_are_refused() {
+        let refusal = |prefixes: &[&str]| refusal("app", prefixes, &EtcdAuth::default(), false);
+        assert_eq!(refusal(&["/a b/", "c"]), "");
+        assert!(refusal(&[]).contains("Enter 1 to") && refusal(&["/a/", ""]).contains("all keys"));
+        for padded in [" /a/", "/a/ ", "/a/\n", "/a/\u{a0}", "\u{feff}/a/"] {
+            assert!(refusal(&[padded]).contains("starts or ends"), "{padded:?}");
+        }
+        assert!(refusal(&["/a/", "/a/"]).contains("twice"));
+    }
+
+    #[test]
+    fn only_the_unused_leftovers_of_an_attempt_are_replaced() {
+        let user = |name: &str, role: &str| EtcdUser { name: name.into(), roles: vec![role.into()] };
+        let roles = vec![EtcdRole { name: "app".into(), permissions: Vec::new() }];
+        let with = |users| EtcdAuth { users, roles: roles.clone(), ..EtcdAuth::default() };
+        let refusal = |name, users, is_retry| refusal(name, &["/a/"], &with(users), is_retry);
+
+        assert!(refusal("app", Vec::new(), false).contains("role app already exists"));
+        assert!(refusal("app", vec![user("app", "app")], false).contains("user app already exists"));
+        assert_eq!(refusal("app", vec![user("app", "app"), user("other", ROOT)], true), "");
+        assert!(refusal("app", vec![user("app", ROOT)], true).contains("already exists"));
+        assert!(refusal("app", vec![user("other", "app")], true).contains("already exists"));
+        for name in [ROOT, CONSOLE_USER] {
+            assert!(refusal(name, Vec::new(), true).contains("reserved"));
+        }
+        assert!(refusal("../app", Vec::new(), false).contains("letters"));
+    }
+
+    #[test]
+    fn keys_of_patroni_select_the_patroni_client() {
+        let detect = |prefix| ClientKind::detect(&keys(&["/other/", prefix]), &keys(&["/db/pg/"]));
+        assert_eq!(["/db/", "/db/pg/", "/db/pg/1/", "/service/new/"].map(detect), [ClientKind::Patroni; 4]);
+        assert_eq!(["/db/pg2/", "/services/"].map(detect), [ClientKind::Grpc; 2]);
+    }
+}

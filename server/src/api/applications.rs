@@ -1,0 +1,60 @@
+//! `/api/v1/clusters/{id}/applications`: an etcd user, a role and a client certificate in one request.
+
+use crate::api::caller::{Body, Caller, Id, Ids};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
+use http::StatusCode;
+use quorate_core::permit::act;
+use quorate_domain::clusters::applications::{
+    Application, ApplicationDownload, NewApplication, NewApplicationCredentials,
+};
+use quorate_domain::{ClusterId, Scope};
+
+/// List a cluster's applications
+///
+/// To remove an application, delete its etcd user and its role.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/applications", tag = "clusters", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = Vec<Application>)))]
+pub async fn list_applications(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<Vec<Application>>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ManageKeys>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.applications(&permit).await?))
+}
+
+/// Add an application
+///
+/// Creates an etcd role, a user with a random password, and a client certificate. A cluster without TLS gets the CA that
+/// `enable_tls` will use. Only this response contains the password and the key.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/applications", tag = "clusters", params(("id" = ClusterId, Path)),
+    request_body = NewApplication, responses((status = 201, body = ApplicationDownload)))]
+pub async fn add_application(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Body(request): Body<NewApplication>,
+) -> Result<(StatusCode, Json<ApplicationDownload>), ApiProblem> {
+    let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
+    Ok((StatusCode::CREATED, Json(state.console.keys.add_application(&permit, request).await?)))
+}
+
+/// Replace an application's credentials
+///
+/// Returns a download with a new password and certificate. The earlier password stops working at once. The earlier
+/// certificate is not revoked, and the role does not change.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/applications/{name}/credentials", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)),
+    request_body = NewApplicationCredentials, responses((status = 200, body = ApplicationDownload)))]
+pub async fn replace_application_credentials(
+    State(state): State<AppState>,
+    caller: Caller,
+    Ids(id, name): Ids<ClusterId, String>,
+    Body(request): Body<NewApplicationCredentials>,
+) -> Result<Json<ApplicationDownload>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.keys.replace_application_credentials(&permit, name, request).await?))
+}

@@ -1,0 +1,185 @@
+//! Applications, with their downloads used by etcdctl against a real etcd.
+
+use crate::keys::ClusterFixture;
+use crate::support::{Api, App, assert_contains_all, read_files};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_core::clock::{Clock, SystemClock, TestClock};
+use quorate_domain::clusters::applications::{Application, ClientKind};
+use quorate_domain::{ClusterId, Role};
+use quorate_etcd::RawCredentials;
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SecuredEtcd, VERSION, etcd_binary};
+use quorate_testkit::json::{ReplyExt, ValueExt};
+use quorate_testkit::pki::Pki;
+use reqwest::{Method, StatusCode};
+use secrecy::ExposeSecret;
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+use tempfile::TempDir;
+
+/// A download that was unpacked into a temporary directory instead of `/etc/etcd-client`.
+pub(crate) struct Unpacked {
+    root: TempDir,
+    name: String,
+}
+
+impl Unpacked {
+    pub(crate) fn new(download: &Value) -> Self {
+        let root = tempfile::tempdir().expect("directory");
+        let archive = root.path().join(download["file_name"].expect_str());
+        fs::write(&archive, STANDARD.decode(download["archive"].expect_str()).expect("Base64")).expect("written");
+        let status = Command::new("tar").arg("-xzf").arg(archive).current_dir(root.path()).status();
+        assert!(status.expect("tar").success());
+        Self { root, name: download["application"]["name"].expect_str().to_owned() }
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.root.path().join(&self.name).join(file)
+    }
+
+    pub(crate) fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).expect(file)
+    }
+
+    pub(crate) fn password(&self) -> String {
+        self.read("etcdctl.env").split_once("ETCDCTL_PASSWORD=").expect("a password").1.trim().replace('\'', "")
+    }
+
+    /// Returns the output and the errors of `etcdctl put`.
+    pub(crate) fn put(&self, key: &str) -> String {
+        let settings = self.read("etcdctl.env").replace("/etc/etcd-client", self.root.path().to_str().expect("UTF-8"));
+        let mut command = Command::new("/bin/sh");
+        command.env_clear().args(["-c", &format!("{settings}\"$0\" put \"$1\" x 2>&1")]);
+        let output = command.arg(etcd_binary(VERSION).with_file_name("etcdctl")).arg(key).output().expect("etcdctl");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_can_write(&self, key: &str) {
+        let output = self.put(key);
+        assert!(output.ends_with("OK\n"), "{output}");
+    }
+}
+
+async fn add(api: &Api, cluster: &str, request: Value) -> (StatusCode, Value) {
+    api.try_post(&format!("/clusters/{cluster}/applications"), request).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn download_works_before_and_after_authentication_and_only_for_its_prefixes() {
+    let mut etcd = SecuredEtcd::start().await;
+    // etcd validates the issued certificates against the real time.
+    let app = App::open(tempfile::tempdir().expect("directory"), TestClock::new(SystemClock.now()), |_| {}).await;
+    app.add_user("admin", Role::Admin).await;
+    let api = app.api_as(Role::Admin, true).await;
+    let RawCredentials { ca, certificate, key, .. } = etcd.credentials();
+    let credentials = json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()});
+    let id = api.adopt("orders", etcd.process_mut().client_url(), credentials).await;
+    let request = json!({"name": "billing", "prefixes": ["/billing/", "/shared/"]});
+
+    add(&api, &id, json!({"name": "x", "prefixes": ["/x/"], "tls": false})).await.assert_invalid("tls");
+    let without_ca_key = Unpacked::new(&add(&api, &id, request).await.assert_status(StatusCode::CREATED));
+    assert!(without_ca_key.read("README.txt").contains("with the Common Name billing"));
+    assert!(without_ca_key.read("ca.crt") == ca && !without_ca_key.path("client.key").exists());
+
+    let own_ca = json!({"certificate": ca, "key": etcd.pki().ca_key_pem()});
+    api.try_put(&format!("/clusters/{id}/ca"), own_ca).await.assert_success();
+    let billing =
+        Unpacked::new(&api.post(&format!("/clusters/{id}/applications/billing/credentials"), json!({})).await);
+    let patroni =
+        Unpacked::new(&add(&api, &id, json!({"name": "pg", "prefixes": ["/service/pg/"]})).await.assert_success());
+    let mode = |file| fs::metadata(patroni.path(file)).expect("a file").permissions().mode() & 0o777;
+    assert_eq!(["client.key", "etcdctl.env", "patroni.yml"].map(mode), [0o600; 3]);
+    assert_eq!(quorate_pki::inspect(&patroni.read("client.crt")).expect("a certificate").common_name, "");
+    billing.assert_can_write("/billing/a");
+
+    // A client that connected before authentication was enabled has no token.
+    let [certificate, key] = ["client.crt", "client.key"].map(|file| billing.read(file));
+    let running = etcd.client(&RawCredentials { ca, certificate, key: key.into(), ..RawCredentials::default() });
+    api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
+    running.call(CALL_TIMEOUT, async |etcd| Ok(etcd.kv_client().get("/billing/a", None).await?)).await.expect("access");
+    billing.assert_can_write("/shared/a");
+    patroni.assert_can_write("/service/pg/leader");
+    for output in [billing.put("/billing2"), billing.put("/service/pg/leader"), patroni.put("/service/pg2/leader")] {
+        assert!(output.contains("permission denied"), "{output}");
+    }
+
+    let audit = app.audit_log().await.join("\n");
+    assert_contains_all(&audit, &["application.add|ok", "billing; readwrite on prefix /billing/", "CN=billing"]);
+    let stored: String =
+        read_files(&app.data_dir()).into_iter().filter(|(path, _)| path.contains(".db")).map(|file| file.1).collect();
+    let key_line = billing.read("client.key").lines().nth(2).expect("PEM").to_owned();
+    assert!(stored.contains("/shared/"), "the database was searched");
+    assert!([billing.password(), key_line].iter().all(|secret| !stored.contains(secret) && !audit.contains(secret)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_cluster_gets_presets_a_ca_and_replaceable_passwords() {
+    let etcd = EtcdCluster::start(1).await;
+    let citus =
+        ["/service/pg/0/config", "/service/pg/0/initialize", "/service/pg/1/config", "/service/pg/1/initialize"];
+    for key in ["/billing/a", "/billing/b/c", "/service/web/a"].into_iter().chain(citus) {
+        let put = async |etcd: quorate_etcd::etcd_client::Client| Ok(etcd.kv_client().put(key, "{}", None).await?);
+        etcd.client(0).call(CALL_TIMEOUT, put).await.expect("written");
+    }
+    let ClusterFixture { app, cluster: id, admin: api, .. } = &ClusterFixture::with_cluster(etcd, Value::Null).await;
+    let browser = app.logged_in("admin").await;
+    let presets = async || -> Vec<String> {
+        let options = browser.rpc_json("application_options", json!({"id": id})).await;
+        options["presets"].items().map(|preset| preset["prefix"].expect_str().to_owned()).collect()
+    };
+    assert_eq!(presets().await, ["/service/pg/", "/billing/", "/service/web/"]);
+
+    let patroni = json!({"name": "pg", "prefixes": ["/service/pg/"]});
+    let harmless = app.api_as(Role::Admin, false).await;
+    add(&harmless, id, patroni.clone()).await.assert_status(StatusCode::FORBIDDEN);
+    add(api, id, json!({"name": "pg", "prefixes": [""]})).await.assert_invalid("prefixes");
+    let download = Unpacked::new(&add(api, id, patroni.clone()).await.assert_success());
+    assert_contains_all(&download.read("patroni.yml"), &["protocol: https", "username: \"pg\""]);
+    assert!(download.read("README.txt").contains("waits at Close plain HTTP"));
+    assert_eq!(api.get(&format!("/clusters/{id}/ca")).await["current"]["pem"], download.read("ca.crt"));
+    add(api, id, patroni).await.assert_invalid("name");
+    let other = Pki::new("another CA");
+    let other = json!({"certificate": other.ca_pem(), "key": other.ca_key_pem()});
+    api.try_put(&format!("/clusters/{id}/ca"), other).await.assert_invalid("certificate");
+
+    let billing = json!({"name": "billing", "prefixes": ["/billing/"], "tls": false});
+    let lost = Unpacked::new(&add(api, id, billing).await.assert_success());
+    assert_eq!(presets().await, ["/service/web/"]);
+    api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
+    lost.assert_can_write("/billing/a");
+    let new = Unpacked::new(&api.post(&format!("/clusters/{id}/applications/billing/credentials"), json!({})).await);
+    new.assert_can_write("/billing/a");
+    assert!(lost.put("/billing/a").contains("authentication failed"));
+
+    api.call_ok(Method::DELETE, &format!("/clusters/{id}/etcd-users/billing"), Value::Null).await;
+    let role = json!({"permissions": [{"key": "/db/pg/", "access": "readwrite"}]});
+    api.try_put(&format!("/clusters/{id}/etcd-roles/pg"), role).await.assert_success();
+    let listed = api.get(&format!("/clusters/{id}/applications")).await;
+    assert_eq!((listed.items().count(), &listed[0]["prefixes"]), (1, &json!(["/db/pg/"])));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_attempt_is_repeated_without_its_leftovers() {
+    let ClusterFixture { app, cluster: id, admin: api, .. } = &ClusterFixture::new(1).await;
+    let request = json!({"name": "app", "prefixes": ["/new/"], "tls": false});
+    let first = json!({"name": "app", "prefixes": ["/old/"], "tls": false});
+    add(api, id, first).await.assert_success();
+
+    // The state after a crash between the last request to etcd and the last commit.
+    let (store, cluster): (_, ClusterId) = (app.open_store().await, id.parse().expect("an ID"));
+    let application: Application = store.applications(Some(&cluster)).await.expect("read").remove(0).1;
+    assert_eq!(application.client, ClientKind::Grpc);
+    let mut tx = store.begin().await.expect("a transaction");
+    tx.put_application(&cluster, &application, false).await.expect("written");
+    tx.commit().await.expect("committed");
+    assert_eq!(api.get(&format!("/clusters/{id}/applications")).await, json!([]));
+
+    let download = Unpacked::new(&add(api, id, request).await.assert_success());
+    api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
+    download.assert_can_write("/new/a");
+    assert!(download.put("/old/a").contains("permission denied"));
+}
