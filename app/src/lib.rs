@@ -95,6 +95,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/settings") view=Page::Changes(WizardOrOperationPage::Settings) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/config") view=Page::Admin(AdminPage::ClusterConfig) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/connect") view=Page::Admin(AdminPage::ClusterConnect) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/applications/new") view=Page::Admin(AdminPage::ClusterAddApplication) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/maintenance") view=Page::Admin(AdminPage::ClusterMaintenance) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/security") view=Page::Admin(AdminPage::ClusterSecurity) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/metrics") view=Page::Admin(AdminPage::ClusterMetrics) ssr=SsrMode::Async/>

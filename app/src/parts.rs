@@ -102,6 +102,7 @@ pub(crate) enum WizardOrOperationPage {
 pub(crate) enum AdminPage {
     ClusterConfig,
     ClusterConnect,
+    ClusterAddApplication,
     ClusterSecurity,
     ClusterMaintenance,
     ClusterActivity,
@@ -178,6 +179,7 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
         AdminPage::ClusterConfig => cluster::Config(),
         AdminPage::ClusterConnect => cluster::Connect(),
+        AdminPage::ClusterAddApplication => cluster::AddApplication(),
         AdminPage::ClusterSecurity => cluster::Security(),
         AdminPage::ClusterMaintenance => cluster::Maintenance(),
         AdminPage::ClusterActivity => cluster::ActivityTab(),

@@ -75,6 +75,10 @@ pub(crate) fn cluster_connect(id: &ClusterId) -> String {
     format!("/clusters/{id}/connect")
 }
 
+pub(crate) fn add_application(id: &ClusterId) -> String {
+    format!("/clusters/{id}/applications/new")
+}
+
 pub(crate) fn cluster_security(id: &ClusterId) -> String {
     format!("/clusters/{id}/security")
 }

@@ -28,6 +28,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/clusters/:id/settings": [`${of}/settings`, "Change settings"],
     "/clusters/:id/config": [`${of}/config`, cluster.name],
     "/clusters/:id/connect": [`${of}/connect`, cluster.name],
+    "/clusters/:id/applications/new": [`${of}/applications/new`, cluster.name],
     "/clusters/:id/maintenance": [`${of}/maintenance`, cluster.name],
     "/clusters/:id/security": [`${of}/security`, cluster.name],
     "/clusters/:id/metrics": [`${of}/metrics`, cluster.name],

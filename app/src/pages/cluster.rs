@@ -35,7 +35,7 @@ pub(crate) use logs::Logs;
 pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
 pub(crate) use patroni::content as patroni_panel;
-pub(crate) use security::{Connect, Security};
+pub(crate) use security::{AddApplication, Connect, Security};
 
 use crate::clock::Clock;
 use crate::components::clusters::timeline::TimelineEntry;

@@ -1,6 +1,8 @@
 //! The Security tab. The browser requests each panel's data separately, so an unreachable member delays only the panels
 //! that need it.
 
+mod add_application;
+mod applications;
 mod authority;
 mod certificates;
 mod clients;
@@ -8,7 +10,7 @@ mod connect;
 mod roles;
 mod users;
 
-use super::load_cluster_tab;
+use super::{load_cluster_tab, requiring};
 use crate::components::RequestTask;
 use crate::components::forms::ConfirmDialog;
 use crate::components::layout::{Toasts, dialog_open_signal};
@@ -18,6 +20,7 @@ use crate::live::ClusterSignal;
 use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
+use quorate_domain::clusters::Scheme;
 use quorate_domain::monitoring::findings::Thresholds;
 use quorate_domain::{Action, ClusterId};
 
@@ -37,6 +40,11 @@ pub(crate) fn Connect() -> AnyView {
     })
 }
 
+#[component]
+pub(crate) fn AddApplication() -> AnyView {
+    load_cluster_tab(|view| requiring(Action::RunDangerous, view, add_application::page))
+}
+
 fn panels(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let is_admin = Session::get().can_in(Some(&id), Action::RunDangerous);
@@ -47,10 +55,12 @@ fn panels(view: ClusterSignal) -> AnyView {
         Some(settings) => settings.thresholds.certificate_days,
         None => Thresholds::default().certificate_days,
     });
+    let scheme_source = view.clone();
+    let is_plain = memo(move || scheme_source.with(|view| view.scheme == Scheme::Http));
     view! {
         {certificates::panel(view.clone(), served_certificates, warning_days, is_admin)}
         {authority::panel(view.clone(), pki, served_certificates.reload, warning_days, is_admin)}
-        {is_admin.then(|| users::panels(&id))}
+        {is_admin.then(|| users::panels(&id, is_plain))}
         {clients::panel(pki, is_admin)}
     }
     .boxed()

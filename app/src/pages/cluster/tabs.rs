@@ -16,7 +16,7 @@ const TABS: [(&str, Action, &[Page]); 8] = [
     ("Logs", Action::CheckHosts, &[("/logs", "")]),
     ("Backups", Action::ViewClusters, &[("/backups", "")]),
     ("Maintenance", Action::ViewClusters, &[("/maintenance", "")]),
-    ("Security", Action::ViewClusters, &[("/security", "")]),
+    ("Security", Action::ViewClusters, &[("/security", ""), ("/applications/new", "")]),
     ("Config", Action::CheckHosts, &[("/config", "")]),
 ];
 

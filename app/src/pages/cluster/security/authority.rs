@@ -87,7 +87,7 @@ fn ca_summary(pki: &ClusterPki, tls: bool) -> AnyView {
         "The console does not have the key of this cluster's CA, so it cannot issue or renew certificates. Import the CA, \
          upload a certificate for each member, or rotate to a new CA."
     } else {
-        "The console creates a CA when you enable TLS. To use your own CA or an intermediate, import it first."
+        "The console creates a CA when you add an application or enable TLS. To use your own CA or an intermediate, import it first."
     });
     let warnings: Vec<AnyView> = pki.warnings.iter().map(|text| text_note(Tone::Risk, text.clone())).collect();
     view! {

@@ -1,6 +1,6 @@
 //! The panels that enable or disable etcd authentication and manage etcd users.
 
-use super::{FetchedData, deletion_dialog, roles};
+use super::{FetchedData, applications, deletion_dialog, roles};
 use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
@@ -17,8 +17,15 @@ const COLUMNS: [Column; 3] = [Column::text("User"), Column::text("Roles"), Colum
 pub(super) const EDIT: RowAction = RowAction { id: "edit", label: "Edit…" };
 pub(super) const DELETE: RowAction = RowAction { id: "delete", label: "Delete…" };
 
-pub(super) fn panels(id: &ClusterId) -> AnyView {
+pub(super) fn panels(id: &ClusterId, is_plain: Memo<bool>) -> AnyView {
     let auth = FetchedData::new(id, rpc::security::etcd_users);
+    let added = FetchedData::new(id, rpc::security::applications);
+    // A change of a user or role can change an application.
+    Effect::new(move |_| {
+        if auth.value.with(Option::is_some) {
+            added.reload.try_run(());
+        }
+    });
     let enabled = memo(move || auth.value.with(|auth| auth.as_ref().map(|auth| auth.enabled)));
     let loaded = memo(move || enabled.get().is_some());
     let toggle_link = move |enabled: bool| {
@@ -30,13 +37,14 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
             (
                 Tone::Ok,
                 "Enabled",
-                "Clients must authenticate as an etcd user and can access only the keys that their roles allow.",
+                "Clients must authenticate as an etcd user and can access only the keys that their roles allow. To \
+                 manage etcd without the console, keep a password for the user root.",
             )
         } else {
             (
                 Tone::Risk,
                 "Disabled",
-                "Every client that can connect has full access. Create users and roles before you enable it.",
+                "Every client that can connect has full access. Add your applications before you enable authentication.",
             )
         };
         view! { <p>{badge(tone, state.into())}</p><p class="muted">{meaning}</p> }.boxed()
@@ -54,6 +62,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
             <ProblemBox problem=auth.task.problem/>
             {move || enabled.get().map(state)}
         </section>
+        {applications::panel(added, is_plain)}
         {move || loaded.get().then(&lists)}
     }
     .boxed()

@@ -1,0 +1,71 @@
+// Add application: the presets, the download, and its replacement on the Security tab.
+import { execFileSync } from "node:child_process";
+import { startEtcd } from "../lib/etcd.mjs";
+import { expect, refusal, test } from "./fixtures";
+import { logIn, open, shotsWideAndNarrow } from "./steps";
+
+const base64 = (text: string) => Buffer.from(text).toString("base64");
+
+test("the primary buttons add an application for Patroni and for each folder", async ({ page, console: server, expectedTrouble }, info) => {
+  // A name that is taken is refused.
+  expectedTrouble.push(...refusal(422, "/rpc/add_application"));
+  const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
+  let cluster: string | undefined;
+  const panel = (name: string) => page.getByRole("region", { name, exact: true });
+  const download = async (region: string, name: string, file: string) => {
+    const primary = panel(region).locator(".button-primary");
+    await expect(primary).toHaveText(`Download ${name}.tar.gz`);
+    const [saved] = await Promise.all([page.waitForEvent("download"), primary.click()]);
+    const path = info.outputPath(saved.suggestedFilename());
+    await saved.saveAs(path);
+    return execFileSync("tar", ["-xzOf", path, `${name}/${file}`], { encoding: "utf8" });
+  };
+  try {
+    for (const key of ["/billing/rate", "/service/pg/config", "/service/pg/initialize"]) {
+      const response = await fetch(`${etcd.client}/v3/kv/put`, { method: "POST", body: JSON.stringify({ key: base64(key), value: base64("{}") }) });
+      expect(response.ok, key).toBe(true);
+    }
+    await server.api.run("adopt_cluster", { name: "shared", endpoint: etcd.client });
+    ({ id: cluster } = await server.api.healthy("shared", 1));
+    await logIn(page, server.logins.admin);
+    await open(page, `/clusters/${cluster}/security`);
+    await panel("Applications").getByRole("link", { name: "Add application" }).click();
+
+    const form = panel("Add application");
+    await expect(form.getByLabel("Name")).toHaveValue("patroni-pg");
+    await expect(form.getByLabel("Key prefixes")).toHaveValue("/service/pg/");
+    await shotsWideAndNarrow(page, "application-form");
+    await form.locator(".button-primary").click();
+    await expect(panel("Application added")).toContainText("waits at Close plain HTTP");
+    await shotsWideAndNarrow(page, "application-added");
+    expect(await download("Application added", "patroni-pg", "patroni.yml")).toContain("protocol: https");
+
+    await expect(panel("Application added").locator(".button-primary")).toHaveText("Add next application");
+    await panel("Application added").locator(".button-primary").click();
+    await expect(form.getByLabel("Name")).toHaveValue("billing");
+    await form.getByLabel("Name").fill("patroni-pg");
+    await form.locator(".button-primary").click();
+    await expect(form).toContainText("The etcd user patroni-pg already exists");
+    await form.getByLabel("Name").fill("billing");
+    await form.getByLabel("Key prefixes").fill(" /billing/ \n\n");
+    await form.getByLabel("Use TLS").uncheck();
+    await form.locator(".button-primary").click();
+    const first = await download("Application added", "billing", "etcdctl.env");
+    expect(first).toContain(`ETCDCTL_ENDPOINTS=${etcd.client}`);
+    await expect(panel("Application added").locator(".button-primary")).toHaveText("Back to overview");
+
+    await open(page, `/clusters/${cluster}/security`);
+    await expect(panel("Roles").getByRole("cell", { name: "readwrite on prefix /billing/", exact: true })).toBeVisible();
+    await panel("Applications").getByRole("row", { name: "billing" }).getByRole("button", { name: "New download…" }).click();
+    await page.getByRole("button", { name: "Replace password" }).click();
+    const second = await download("New download", "billing", "etcdctl.env");
+    expect(second).toContain(`ETCDCTL_ENDPOINTS=${etcd.client}`);
+    expect(second).not.toBe(first);
+    await shotsWideAndNarrow(page, "applications");
+  } finally {
+    // The page must not ask for a cluster that is gone.
+    await page.goto("about:blank");
+    if (cluster) await server.api.call("DELETE", `/clusters/${cluster}`);
+    await etcd.stop();
+  }
+});
