@@ -8,6 +8,7 @@ use crate::navigate::Navigator;
 use crate::pages::{not_found_error, path_id, path_param};
 use crate::wizards::{plan_signal, request_plan, review_page, update_plan};
 use leptos::prelude::*;
+use quorate_domain::ClusterId;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, Verdict};
@@ -24,6 +25,8 @@ pub(crate) fn ChangeMember() -> AnyView {
         Some((kind, EntryPoint::Review(label))) => (kind, label),
         Some((kind @ OperationKind::ReplaceMember, _)) if params.is_some() => (kind, "Replace"),
         Some((kind @ OperationKind::RestoreInPlace, _)) if params.is_some() => (kind, "Restore"),
+        Some((kind @ OperationKind::EditSettings, _)) if params.is_some() => (kind, "Change"),
+        Some((kind @ OperationKind::UpgradeCluster, _)) if params.is_some() => (kind, "Upgrade"),
         _ => return crate::components::display::problem_page(&not_found_error("page").0),
     };
     let task = RequestTask::new();
@@ -33,7 +36,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     }
     let options = match kind {
         OperationKind::RenewCertificates => Some(certificate_form(task, request.clone(), plan)),
-
+        OperationKind::UpgradeCluster => id.get_untracked().parse().ok().map(|id| upgrade_form_link(&id)),
         _ if kind.takes_hosts_down() => Some(reboot_options_form(task, request.clone(), plan)),
         _ => None,
     };
@@ -42,6 +45,12 @@ pub(crate) fn ChangeMember() -> AnyView {
     let section = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
     let back = Callback::new(move |()| navigator.go(format!("/{section}/{}", id.get_untracked())));
     review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back, options)
+}
+
+/// The download source may lack the proposed release.
+fn upgrade_form_link(id: &ClusterId) -> AnyView {
+    let href = kinds::path(id, OperationKind::UpgradeCluster, None);
+    view! { <p><a href=href>"Choose another version or source"</a></p> }.boxed()
 }
 
 /// Plans a certificate renewal again with another lifetime or other names.
