@@ -39,6 +39,7 @@ mod oidc;
 mod opened_snapshots;
 mod operations;
 mod plans;
+mod readiness;
 mod releases;
 mod schedules;
 mod serving;
@@ -201,6 +202,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(keys::search::search_keys))
         .routes(routes!(keys::search::scan_key_sizes))
         .routes(routes!(keys::search::get_key_usage))
+        .routes(routes!(readiness::get_readiness))
         .routes(routes!(auto_reclaim::get_auto_reclaim, auto_reclaim::set_auto_reclaim))
         .routes(routes!(
             defrag_schedule::get_defrag_schedule,

@@ -1,4 +1,5 @@
 use super::{Docs, PAGES, markdown};
+use quorate_domain::clusters::readiness::StepCode;
 use quorate_domain::manual;
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::OperationKind;
@@ -22,6 +23,7 @@ fn all_findings_operations_and_checks_link_to_existing_manual_sections() {
     let mut sections = vec![manual::section_for_check("unknown", None)];
     sections.extend(FindingCode::ALL.iter().copied().map(FindingCode::manual_section));
     sections.extend(OperationKind::ALL.iter().copied().map(manual::section_for_operation));
+    sections.extend(StepCode::ALL.map(StepCode::manual_section));
     sections.extend(manual::CHECK_SECTIONS.iter().map(|(section, _)| *section));
     sections.retain(|section| !exists(section));
     assert!(sections.is_empty(), "missing from docs/: {sections:?}");

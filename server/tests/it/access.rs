@@ -209,6 +209,7 @@ fn access_table() -> Vec<AccessRule> {
             .with_body(json!({"masked": [], "hash_in_audit": false, "undo_hours": 72})),
         row("search_keys", "POST /clusters/c-none/keys/search", Viewer).with_body(json!({"pattern": "a"})),
         row("get_key_usage", "GET /clusters/c-none/keys/usage", Viewer),
+        row("get_readiness", "GET /clusters/c-none/readiness", Viewer),
         row("get_auto_reclaim", "GET /clusters/c-none/auto-reclaim", Viewer),
         row("set_auto_reclaim", "PUT /clusters/c-none/auto-reclaim", Admin).with_body(json!({"enabled": true})),
         row("get_defrag_schedule", "GET /clusters/c-none/defrag-schedule", Viewer),

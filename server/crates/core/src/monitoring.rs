@@ -15,6 +15,7 @@ mod heartbeat;
 mod inspection;
 mod losses;
 mod proven;
+mod readiness;
 mod records;
 mod silences;
 
@@ -56,6 +57,7 @@ area! {
         fenced_snapshots: watch::Sender<Arc<Vec<Snapshot>>>,
         console_disk: watch::Sender<ConsoleDisk>,
         uncompacted: watch::Sender<compaction::Uncompacted>,
+        probes: watch::Sender<readiness::Probes>,
         records: watch::Sender<Arc<records::Records>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
@@ -218,6 +220,8 @@ impl Monitoring {
         change(&mut settings);
         settings.dismissed =
             FindingCode::ALL.iter().copied().filter(|code| settings.dismissed.contains(code)).collect();
+        settings.not_needed.sort();
+        settings.not_needed.dedup();
         let errors = settings.validate();
         if !errors.is_empty() {
             return Err(Problem::invalid(errors).into());

@@ -24,6 +24,7 @@ pub mod listeners;
 pub mod live;
 pub mod patroni;
 pub mod quorum;
+pub mod readiness;
 pub mod space;
 pub mod verdict;
 pub mod zones;

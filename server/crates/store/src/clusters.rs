@@ -8,6 +8,7 @@ pub(crate) mod expected;
 pub(crate) mod fleet;
 pub(crate) mod profiles;
 pub(crate) mod proven;
+mod readiness;
 pub(crate) mod revision_samples;
 
 use crate::database::cells::{self, RowExt};

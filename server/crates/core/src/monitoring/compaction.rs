@@ -2,7 +2,7 @@
 
 use super::Monitoring;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::{ClusterRecord, ClusterView, capability};
+use quorate_domain::clusters::{ClusterRecord, capability};
 use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, KUBERNETES_PREFIX};
 use quorate_domain::monitoring::findings::{ClusterObservation, Evaluation, FindingCode, disabled_compaction_finding};
 use quorate_domain::operations::OperationKind;
@@ -18,16 +18,7 @@ pub(super) type Uncompacted = HashMap<ClusterId, bool>;
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {
-    /// Needs a current diagnosis. A failed read keeps the previous result.
-    pub(super) async fn inspect_compaction(&self, record: &ClusterRecord, view: &ClusterView) {
-        let diagnosis = self.diagnoses().result(view);
-        let members = diagnosis.iter().flat_map(|diagnosis| &diagnosis.members);
-        let is_disabled = members.filter_map(|member| member.tuning).any(|tuning| !tuning.compacts);
-        if !is_disabled {
-            return;
-        }
-        let Some(is_kubernetes) = self.serves_kubernetes(record).await else { return };
-
+    pub(super) fn record_compaction(&self, record: &ClusterRecord, is_kubernetes: bool) {
         let can_edit_settings = capability(record, &ClusterPki::default(), OperationKind::EditSettings).possible;
         self.uncompacted.send_modify(|clusters| match is_kubernetes {
             true => _ = clusters.remove(&record.id),
@@ -48,7 +39,7 @@ impl Monitoring {
         result
     }
 
-    async fn serves_kubernetes(&self, record: &ClusterRecord) -> Option<bool> {
+    pub(super) async fn serves_kubernetes(&self, record: &ClusterRecord) -> Option<bool> {
         if record.members.iter().any(|member| member.layout.manager.is_some()) {
             return Some(true);
         }

@@ -184,7 +184,7 @@ impl Monitoring {
             // Skip the drift check during an operation, which changes the configuration one member at a time.
             if view.tolerance.has_quorum() && view.operation.is_none() {
                 self.diagnose_cluster(view.clone(), false).await?;
-                self.inspect_compaction(&record, &view).await;
+                self.probe_readiness(&record, &view).await;
                 self.read_drift(&record, &mut result).await?;
                 let checks = self.operations.engine()?.planner().unmet_restore_needs(&record).await;
                 let (failed, undecided): (Vec<_>, Vec<_>) =

@@ -2,6 +2,7 @@
 
 use super::{Finding, FindingCode, Severity};
 use crate::clusters::listeners::check_metrics_url;
+use crate::clusters::readiness::StepCode;
 use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +86,9 @@ pub struct FindingSettings {
     pub thresholds: Thresholds,
     /// Dismissed codes. The manual's table of findings marks the codes that can be dismissed.
     pub dismissed: Vec<FindingCode>,
+    /// The readiness steps that this cluster does not need. Their advice counts as dismissed, but their warnings do not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_needed: Vec<StepCode>,
     /// Where all members serve `/metrics`, such as `http://0.0.0.0:2381`. `0.0.0.0` stands for each member's address,
     /// and `127.0.0.1` is reached over SSH. If empty, the console uses the client URL or the member's configuration.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -121,7 +125,17 @@ impl FindingSettings {
 
     /// Whether `finding` is dismissed. A critical finding never is.
     pub fn dismisses(&self, finding: &Finding) -> bool {
-        finding.severity < Severity::Critical && self.dismissed.contains(&finding.code)
+        (finding.severity < Severity::Critical && self.dismissed.contains(&finding.code))
+            || StepCode::covering(finding).is_some_and(|step| self.not_needed.contains(&step))
+    }
+
+    /// A step that is needed again also ends an earlier dismissal of its advice, which has the same effect.
+    pub fn set_needed(&mut self, step: StepCode, is_needed: bool) {
+        self.not_needed.retain(|other| *other != step);
+        match is_needed {
+            true => self.dismissed.retain(|code| !step.advice().contains(code)),
+            false => self.not_needed.push(step),
+        }
     }
 
     /// The differences from the defaults, for the audit log.
@@ -135,6 +149,7 @@ impl FindingSettings {
             }
         }
         parts.extend(self.dismissed.iter().map(|code| format!("{} dismissed", code.name())));
+        parts.extend(self.not_needed.iter().map(|step| format!("{} not needed", step.name())));
         if !self.metrics_url.is_empty() {
             parts.push(format!("metrics_url={}", self.metrics_url));
         }

@@ -281,10 +281,10 @@ findings! {
         ["The cluster had [v2 keys](disaster-recovery.md#v2-keys) when its newest snapshot was taken", "Warning", ""];
     NoBackup = "no_backup", "No snapshot schedule", "backups#schedules-and-retention",
         from(Backups).dismissible().delays(600, 10),
-        ["No snapshot schedule is active", "Advice", "**Schedule daily snapshots**"];
+        ["No snapshot schedule is active", "Advice", "[Readiness list](readiness.md)"];
     BackupsOnConsoleDisk = "backups_on_console_disk", "Backups only on the console's disk", "backups#default-storage",
         from(Backups).dismissible().delays(600, 10),
-        ["All restorable snapshots are in the console's data directory", "Advice", "**Set up backup storage**"];
+        ["All restorable snapshots are in the console's data directory", "Advice", "[Readiness list](readiness.md)"];
     ConsistencyUnverified = "consistency_unverified", "Consistency not verified", "maintenance#check-consistency",
         from(Comparison).dismissible().delays(600, 10),
         ["The last hash comparison was incomplete, or was skipped because it would stall clients", "Advice", ""];

@@ -1,0 +1,147 @@
+//! Gathers the facts for the readiness lists. Only an inspection contacts a cluster; a request for a list does not.
+
+use super::Monitoring;
+use crate::backups::snapshots::BackupReadiness;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::applications::Application;
+use quorate_domain::clusters::at_work::AtWork;
+use quorate_domain::clusters::readiness::{Probed, Readiness, ReadinessFacts, StepStatus, readiness};
+use quorate_domain::clusters::{ClusterRecord, ClusterView};
+use quorate_domain::monitoring::findings::FindingSettings;
+use quorate_domain::{ClusterId, Timestamp};
+use std::collections::HashMap;
+use std::time::Duration;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The results of each cluster's last full inspection, and when it read the state of authentication.
+pub(super) type Probes = HashMap<ClusterId, (Probed, Timestamp)>;
+
+#[quorate_macros::boxed_futures]
+impl Monitoring {
+    /// The readiness list of the permit's cluster.
+    pub async fn readiness(&self, permit: &Permit<act::ViewClusters>) -> Result<Readiness, CoreError> {
+        let id = permit.cluster()?;
+        let record = self.clusters.load_cluster_record(id).await?;
+        let list = self.lists(Some(id), &[record]).await?.pop().ok_or_else(|| CoreError::not_found("cluster", id))?;
+
+        let next = list.steps.iter().find(|step| Some(step.code) == list.next);
+        if list.on_hold.is_empty()
+            && next.is_some_and(|step| step.status == StepStatus::Unknown && step.action.is_none())
+        {
+            self.inspections().mark_viewed(id);
+        }
+        Ok(list)
+    }
+
+    /// The readiness lists of all clusters that the caller sees, sorted by name.
+    pub async fn all_readiness(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Readiness>, CoreError> {
+        let mut records = self.store.clusters().await?;
+        records.retain(|record| permit.actor().rights.can_see(&record.id));
+        records.sort_by(|a, b| a.name.cmp(&b.name));
+        self.lists(None, &records).await
+    }
+
+    /// `only` limits the queries to one cluster.
+    async fn lists(&self, only: Option<&ClusterId>, records: &[ClusterRecord]) -> Result<Vec<Readiness>, CoreError> {
+        // An operation's results are read after the operations, so that none ends unnoticed in between.
+        let operations = self.store.unfinished_operation_summaries().await?;
+        let probes = self.current_probes(records).await?;
+        let BackupReadiness { storage, clusters: backups, in_bucket, drilling } =
+            self.backups.backup_readiness(only).await?;
+        let channels = self.store.channels().await?;
+        let stored: HashMap<_, _> = self.store.readiness_settings(only).await?.into_iter().collect();
+        let mut applications: HashMap<ClusterId, Vec<Application>> = HashMap::new();
+        for (cluster, application) in self.store.applications(only).await? {
+            applications.entry(cluster).or_default().push(application);
+        }
+        let settings: Vec<FindingSettings> = {
+            let evaluator = self.evaluator().await?;
+            records.iter().map(|record| evaluator.settings.get(&record.id).cloned().unwrap_or_default()).collect()
+        };
+
+        let list = |(record, settings): (&ClusterRecord, &FindingSettings)| {
+            let id = &record.id;
+            let (view, patroni) = (self.clusters.latest_view(id).ok()?, self.clusters.known_patroni(id));
+            let ((facts, health), (has_auto_reclaim, default_storage)) = (backups.get(id)?, stored.get(id)?);
+            let probed = probes.get(id).map(|(probed, _)| *probed).unwrap_or_default();
+            Some(readiness(&ReadinessFacts {
+                view: &view,
+                record,
+                settings,
+                operation: AtWork::new(id, &view.notes, &operations, self.now()).operation,
+                storage: &storage,
+                default_storage: default_storage.as_ref(),
+                backups: facts,
+                backup_health: health,
+                has_snapshot_in_bucket: in_bucket.contains(id),
+                is_drill_running: drilling.contains(id),
+                channels: &channels,
+                applications: applications.get(id).map(Vec::as_slice).unwrap_or_default(),
+                patroni: patroni.as_ref().map(|known| known.clusters.as_slice()),
+                probed: Probed { compacts: self.compacts(&view).or(probed.compacts), ..probed },
+                has_auto_reclaim: *has_auto_reclaim,
+                now: self.backups.now(),
+            }))
+        };
+        Ok(records.iter().zip(&settings).filter_map(list).collect())
+    }
+
+    /// An operation since the probe may have closed a gap, so its button is not offered again before the next probe.
+    async fn current_probes(&self, records: &[ClusterRecord]) -> Result<Probes, CoreError> {
+        let mut probes: Probes = {
+            let all = self.probes.borrow();
+            records.iter().filter_map(|record| Some((record.id.clone(), *all.get(&record.id)?))).collect()
+        };
+        let Some(oldest) = probes.values().map(|(_, at)| *at).min() else { return Ok(probes) };
+
+        for (cluster, ended_at) in self.store.operation_end_times_after(oldest).await? {
+            if let Some((probed, _)) =
+                probes.get_mut(&cluster).filter(|(_, at)| *at < ended_at && ended_at <= self.now())
+            {
+                probed.compacts = probed.compacts.filter(|compacts| *compacts);
+                probed.has_authentication = probed.has_authentication.filter(|is_enabled| *is_enabled);
+            }
+        }
+        Ok(probes)
+    }
+
+    /// Any member can become the leader, which alone compacts. `None` without a current diagnosis of all members.
+    fn compacts(&self, view: &ClusterView) -> Option<bool> {
+        let diagnosis = self.diagnoses().result(view)?;
+        let known: Vec<bool> = diagnosis.members.iter().filter_map(|member| Some(member.tuning?.compacts)).collect();
+        match known.contains(&false) {
+            true => Some(false),
+            false => (!known.is_empty() && known.len() == view.members.len()).then_some(true),
+        }
+    }
+
+    /// Needs a current diagnosis. A failed read keeps the previous result.
+    pub(super) async fn probe_readiness(&self, record: &ClusterRecord, view: &ClusterView) {
+        let (at, compacts) = (self.now(), self.compacts(view));
+        let has_authentication = self.has_authentication(&record.id).await;
+        let serves_kubernetes = self.serves_kubernetes(record).await;
+        if let Some(is_kubernetes) = serves_kubernetes {
+            self.record_compaction(record, is_kubernetes);
+        }
+
+        self.probes.send_modify(|probes| {
+            let (probed, read_at) = probes.entry(record.id.clone()).or_insert((Probed::default(), at));
+            probed.compacts = compacts.or(probed.compacts);
+            probed.serves_kubernetes = serves_kubernetes.or(probed.serves_kubernetes);
+            if has_authentication.is_some() {
+                (probed.has_authentication, *read_at) = (has_authentication, at);
+            }
+        });
+    }
+
+    async fn has_authentication(&self, cluster: &ClusterId) -> Option<bool> {
+        let client = self.keys.key_client(cluster).await.ok()?.member().clone();
+        match client.auth_status(READ_TIMEOUT).await {
+            Ok((is_enabled, _)) => Some(is_enabled),
+            // etcd refuses a user without the role root only while authentication is enabled.
+            Err(error) => error.is_auth_error().then_some(true),
+        }
+    }
+}

@@ -1,0 +1,367 @@
+//! The steps that are left before a cluster is ready for production, in the order in which to take them.
+
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use super::applications::Application;
+use super::patroni::PatroniCluster;
+use super::{ClusterRecord, ClusterView, HealthLevel};
+use crate::backups::snapshots::{BackupFacts, BackupHealth};
+use crate::ids::ChannelId;
+use crate::monitoring::findings::{Finding, FindingCode, FindingSettings, Severity};
+use crate::notifications::Channel;
+use crate::operations::OperationSummary;
+use crate::{ClusterId, OperationId, Timestamp, VaultId};
+use serde::{Deserialize, Serialize};
+
+/// A step towards production.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum StepCode {
+    /// Scheduled snapshots go to a bucket.
+    Backups,
+    /// A restore drill has passed, and drills are scheduled.
+    RestoreTest,
+    /// A working notification channel receives the cluster's alerts.
+    Alerts,
+    /// All members run the newest patch release of their minor version.
+    PatchRelease,
+    /// etcd or Kubernetes compacts the history.
+    Compaction,
+    /// Each application has an etcd user.
+    Applications,
+    /// Clients and peers use TLS.
+    Tls,
+    /// Patroni can log in to a current etcd release.
+    ClientVersions,
+    /// Authentication is enabled.
+    Authentication,
+    /// Automatic space reclamation is on.
+    AutoReclaim,
+}
+
+impl StepCode {
+    /// The usual order. Backups and alerts precede all restarts. Members restart before TLS and on a current release,
+    /// where Patroni tolerates that best. Clients get their login, their certificate and a new version in the one restart
+    /// for which `enable_tls` waits, so that authentication needs none.
+    pub const ALL: [Self; 10] = [
+        Self::Backups,
+        Self::RestoreTest,
+        Self::Alerts,
+        Self::PatchRelease,
+        Self::Compaction,
+        Self::Applications,
+        Self::Tls,
+        Self::ClientVersions,
+        Self::Authentication,
+        Self::AutoReclaim,
+    ];
+
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        self.texts().0
+    }
+
+    pub fn title(self) -> &'static str {
+        self.texts().1
+    }
+
+    pub fn manual_section(self) -> &'static str {
+        self.texts().2
+    }
+
+    fn texts(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Backups => ("backups", "Backups off this machine", "backups#backup-storage"),
+            Self::RestoreTest => ("restore_test", "Tested restore", "backups#restore-drills"),
+            Self::Alerts => ("alerts", "Alerts", "alerts#channels"),
+            Self::PatchRelease => ("patch_release", "Current patch release", "upgrades"),
+            Self::Compaction => ("compaction", "Compaction", "maintenance#compact"),
+            Self::Applications => ("applications", "Application users", "etcd-users#users-and-roles"),
+            Self::Tls => ("tls", "TLS", "tls#enable-tls"),
+            Self::ClientVersions => ("client_versions", "Client versions", "patroni#restart-patroni"),
+            Self::Authentication => ("authentication", "Authentication", "etcd-users#enable-authentication"),
+            Self::AutoReclaim => {
+                ("auto_reclaim", "Automatic space reclamation", "unattended#reclaim-space-automatically")
+            }
+        }
+    }
+
+    /// The codes of the advice that this step replaces.
+    pub fn advice(self) -> &'static [FindingCode] {
+        match self {
+            Self::Backups => &[FindingCode::NoBackup, FindingCode::BackupsOnConsoleDisk],
+            Self::PatchRelease => &[FindingCode::VersionIssues],
+            Self::Compaction => &[FindingCode::CompactionDisabled],
+            Self::RestoreTest
+            | Self::Alerts
+            | Self::Applications
+            | Self::Tls
+            | Self::ClientVersions
+            | Self::Authentication
+            | Self::AutoReclaim => &[],
+        }
+    }
+
+    /// The step that replaces `finding`. No step replaces a warning.
+    pub fn covering(finding: &Finding) -> Option<Self> {
+        let step = Self::ALL.into_iter().find(|step| step.advice().contains(&finding.code));
+        step.filter(|_| finding.severity == Severity::Advice)
+    }
+
+    /// The steps that must be settled first if they come earlier in the list. Otherwise a client would fail, or restart
+    /// a second time.
+    fn prerequisites(self) -> &'static [Self] {
+        match self {
+            Self::PatchRelease => &[Self::ClientVersions],
+            Self::Tls => &[Self::Applications],
+            Self::Authentication => &[Self::Applications, Self::Tls, Self::ClientVersions],
+            Self::Backups
+            | Self::RestoreTest
+            | Self::Alerts
+            | Self::Compaction
+            | Self::Applications
+            | Self::ClientVersions
+            | Self::AutoReclaim => &[],
+        }
+    }
+}
+
+/// The status of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum StepStatus {
+    /// The console has evidence that the step is done.
+    Done,
+    /// The step is not done.
+    Open,
+    /// The step's operation, snapshot or restore drill is unfinished.
+    InProgress,
+    /// The console cannot judge the step.
+    Unknown,
+    /// A user has marked the step as not needed, or has dismissed its advice.
+    NotNeeded,
+    /// The step has no use in this cluster.
+    NotApplicable,
+}
+
+impl StepStatus {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Done => "Done",
+            Self::Open => "To do",
+            Self::InProgress => "In progress",
+            Self::Unknown => "Unknown",
+            Self::NotNeeded => "Not needed",
+            Self::NotApplicable => "Not applicable",
+        }
+    }
+
+    /// Whether nothing is left to do.
+    pub fn is_settled(self) -> bool {
+        matches!(self, Self::Done | Self::NotNeeded | Self::NotApplicable)
+    }
+
+    /// Whether a user can mark the step as not needed.
+    pub fn is_pending(self) -> bool {
+        matches!(self, Self::Open | Self::Unknown)
+    }
+}
+
+/// How to take a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case", tag = "type")]
+pub enum StepAction {
+    /// Plan an operation.
+    Plan {
+        /// The text of the button.
+        label: String,
+        /// Operation kind, such as `enable_tls`.
+        kind: String,
+        /// The `params` to plan the operation with.
+        #[cfg_attr(feature = "openapi", schema(value_type = Object))]
+        params: serde_json::Value,
+    },
+    /// Follow the step's unfinished operation.
+    ViewOperation {
+        /// The operation.
+        operation: OperationId,
+    },
+    /// Add a bucket as backup storage.
+    AddStorage,
+    /// Send the scheduled snapshots to a bucket, and take one.
+    BackUp {
+        /// The backup storage.
+        vault: VaultId,
+        /// The name of the backup storage.
+        name: String,
+    },
+    /// Run a restore drill, and schedule drills.
+    RunDrill,
+    /// Add a notification channel.
+    AddChannel,
+    /// Send a test notification.
+    TestChannel {
+        /// The notification channel.
+        channel: ChannelId,
+    },
+    /// Add an application.
+    AddApplication,
+    /// Switch automatic space reclamation on.
+    EnableAutoReclaim,
+    /// The console cannot take the step. `detail` says what to do.
+    Manual {
+        /// The section of the manual, such as `patroni#restart-patroni`.
+        section: String,
+    },
+}
+
+/// A step and its status in one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ReadinessStep {
+    /// Identifies the step.
+    pub code: StepCode,
+    /// The heading.
+    pub title: String,
+    /// Whether the step is done.
+    pub status: StepStatus,
+    /// The evidence for the status, or what to do.
+    pub detail: String,
+    /// Null if there is nothing to do now.
+    pub action: Option<StepAction>,
+}
+
+/// What is left before a cluster is ready for production.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Readiness {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The cluster's name.
+    pub cluster_name: String,
+    /// All steps, in the order in which to take them.
+    pub steps: Vec<ReadinessStep>,
+    /// The step to take or to wait for; null if the list is complete.
+    pub next: Option<StepCode>,
+    /// Why no step can start now; empty if the cluster is healthy and has no unfinished operation.
+    pub on_hold: String,
+}
+
+impl Readiness {
+    /// The number of steps with nothing left to do.
+    pub fn settled(&self) -> usize {
+        self.steps.iter().filter(|step| step.status.is_settled()).count()
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.next.is_none()
+    }
+
+    pub fn summary(&self) -> String {
+        match self.is_complete() {
+            true => "Ready for production".to_owned(),
+            false => format!("Ready for production: {} of {}", self.settled(), self.steps.len()),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoragePlace {
+    DataDirectory,
+    /// Another directory of the console's machine, which may be a network mount.
+    Directory,
+    Bucket,
+}
+
+#[derive(Clone, Debug)]
+pub struct Storage {
+    pub id: VaultId,
+    pub name: String,
+    pub place: StoragePlace,
+    pub is_available: bool,
+}
+
+/// What inspections have found. `None` is unknown.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Probed {
+    /// Whether every member has auto-compaction.
+    pub compacts: Option<bool>,
+    pub serves_kubernetes: Option<bool>,
+    pub has_authentication: Option<bool>,
+}
+
+/// What the console already knows about a cluster.
+#[derive(Clone, Copy)]
+pub struct ReadinessFacts<'a> {
+    pub view: &'a ClusterView,
+    pub record: &'a ClusterRecord,
+    pub settings: &'a FindingSettings,
+    /// The newest unfinished operation.
+    pub operation: Option<&'a OperationSummary>,
+    /// All backup storage, oldest first.
+    pub storage: &'a [Storage],
+    /// The cluster's default storage, or else the console's.
+    pub default_storage: Option<&'a VaultId>,
+    pub backups: &'a BackupFacts,
+    pub backup_health: &'a BackupHealth,
+    pub has_snapshot_in_bucket: bool,
+    pub is_drill_running: bool,
+    pub channels: &'a [Channel],
+    pub applications: &'a [Application],
+    /// `None` if the keys were never read.
+    pub patroni: Option<&'a [PatroniCluster]>,
+    pub probed: Probed,
+    pub has_auto_reclaim: bool,
+    /// The time of the clock that dates backups.
+    pub now: Timestamp,
+}
+
+/// The list of one cluster. Its texts name no key, user or channel, so every viewer of the cluster may read them.
+pub fn readiness(facts: &ReadinessFacts<'_>) -> Readiness {
+    let on_hold = match facts.operation {
+        Some(_) => "The list continues when the current operation has ended.",
+        None if facts.view.health().level != HealthLevel::Healthy => "The list continues when the cluster is healthy.",
+        None => "",
+    };
+
+    let mut list: Vec<ReadinessStep> = Vec::new();
+    for code in order(facts) {
+        let mut step = steps::judge(code, facts);
+        if step.status.is_pending() {
+            let is_awaited =
+                |earlier: &&ReadinessStep| code.prerequisites().contains(&earlier.code) && !earlier.status.is_settled();
+            let awaited = list.iter().rfind(is_awaited);
+            if let Some(awaited) = awaited {
+                step.detail = format!("{} Complete “{}” first.", step.detail, awaited.title);
+            }
+            if awaited.is_some() || !on_hold.is_empty() {
+                step.action = None;
+            }
+        }
+        list.push(step);
+    }
+
+    let running = list.iter().find(|step| matches!(step.action, Some(StepAction::ViewOperation { .. })));
+    let next = running.or_else(|| list.iter().find(|step| !step.status.is_settled())).map(|step| step.code);
+    let (cluster, cluster_name) = (facts.view.id.clone(), facts.view.name.clone());
+    Readiness { cluster, cluster_name, steps: list, next, on_hold: on_hold.to_owned() }
+}
+
+/// With authentication on, the upgrade would lock out an old Patroni, so it follows the clients' restart. The restart
+/// for compaction is safer before TLS, and otherwise after the upgrade.
+fn order(facts: &ReadinessFacts<'_>) -> Vec<StepCode> {
+    use StepCode as S;
+    let mut order = S::ALL.to_vec();
+    if facts.upgrade_would_lock_out_patroni() {
+        let later: &[S] = if facts.has_tls() { &[S::PatchRelease, S::Compaction] } else { &[S::PatchRelease] };
+        order.retain(|step| !later.contains(step));
+        let position = order.iter().take_while(|step| **step != S::Authentication).count();
+        order.splice(position..position, later.iter().copied());
+    }
+    order
+}
