@@ -1,5 +1,5 @@
 //! Code splitting. The main module has the layout, login, cluster list and cluster overview. Every other page
-//! belongs to one of a few parts, which is loaded on demand.
+//! belongs to one of a few parts, which is loaded on demand. So do some panels of the overview.
 //!
 //! A part's pages must be referenced only in that part's function, or the splitter (`app/bundle`) puts them into the
 //! main module. The server names the page's part in the HTML head, and `hydrate` loads that part first so that the page
@@ -13,12 +13,12 @@ use crate::pages::auth::settings::Account;
 use crate::pages::auth::sign_on::SignOn;
 use crate::pages::auth::tokens::Tokens;
 use crate::pages::auth::users::Users;
-use crate::pages::backups::{Backups, ConsoleBackupsPage, SnapshotPage};
+use crate::pages::backups::{Backups, ConsoleBackupsPage, SnapshotPage, add_storage_dialog};
 use crate::pages::hosts::Hosts;
 use crate::pages::hosts::add_hosts::AddHosts;
 use crate::pages::hosts::host::Host;
 use crate::pages::hosts::ssh_keys::SshKeys;
-use crate::pages::notifications::NotificationChannels;
+use crate::pages::notifications::{NotificationChannels, add_channel_dialog};
 use crate::pages::operations::Operations;
 use crate::pages::operations::approvals::{Approval, Approvals};
 use crate::pages::operations::operation::Operation;
@@ -44,8 +44,9 @@ use crate::wizards::upgrade::{DowngradeCluster, UpgradeCluster};
 use leptos::prelude::*;
 use leptos::wasm_split::{SplitLoaderError, wasm_split};
 use leptos_router::ChooseView;
+use quorate_domain::VaultId;
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 /// A page, and the wasm part that contains its code.
@@ -130,6 +131,14 @@ pub(crate) enum AdminPage {
     SecondFactorEnrolment,
     /// Not a page, but only an admin opens it. See [`on_demand`].
     ConnectionDialog(StoredValue<ClusterSignal>, RwSignal<bool>),
+    AddStorageDialog(RwSignal<bool>, Callback<VaultId>),
+    AddChannelDialog(RwSignal<bool>, Callback<()>),
+}
+
+/// Panels that the overview loads after its first paint.
+#[derive(Clone, Copy)]
+pub(crate) enum OverviewPanel {
+    Readiness(StoredValue<ClusterSignal>),
 }
 
 #[wasm_split(keys, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_keys))]
@@ -205,6 +214,15 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::Invite => Invite(),
         AdminPage::SecondFactorEnrolment => SecondFactorEnrolment(),
         AdminPage::ConnectionDialog(view, open) => cluster::connection_dialog(view.get_value(), open),
+        AdminPage::AddStorageDialog(request, on_added) => add_storage_dialog(request, on_added),
+        AdminPage::AddChannelDialog(request, on_added) => add_channel_dialog(request, on_added),
+    })
+}
+
+#[wasm_split(panels, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_panels))]
+fn panels(panel: OverviewPanel) -> Result<AnyView, SplitLoaderError> {
+    Ok(match panel {
+        OverviewPanel::Readiness(view) => cluster::readiness_panel(view.get_value()),
     })
 }
 
@@ -222,13 +240,28 @@ pub(crate) fn on_demand(is_wanted: RwSignal<bool>, content: AdminPage) -> AnyVie
             });
         }
     });
+    once_loaded(is_loaded, Box::new(move || Box::pin(admin(content))))
+}
 
+/// Renders a panel when its part has loaded. The overview works without the panel, and a reload could repeat forever.
+pub(crate) fn overview_panel(panel: OverviewPanel) -> AnyView {
+    let is_loaded = RwSignal::new(false);
+    Effect::new(move |_| {
+        leptos::task::spawn_local(async move {
+            let has_loaded = load_panels().await.is_ok();
+            let _ = is_loaded.try_set(has_loaded);
+        });
+    });
+    once_loaded(is_loaded, Box::new(move || Box::pin(panels(panel))))
+}
+
+fn once_loaded(is_loaded: RwSignal<bool>, content: Box<dyn Fn() -> WasmPartFuture + Send + Sync>) -> AnyView {
     // A part that is loaded renders without waiting.
-    let render = move || match pin!(admin(content)).poll(&mut Context::from_waker(Waker::noop())) {
+    let render = move || match content().as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(view) => view.ok(),
         Poll::Pending => None,
     };
-    view! { {move || is_loaded.get().then(|| untrack(render)).flatten()} }.into_any()
+    view! { {move || is_loaded.get().then(|| untrack(&render)).flatten()} }.into_any()
 }
 
 type WasmPartFuture = Pin<Box<dyn Future<Output = Result<AnyView, SplitLoaderError>>>>;

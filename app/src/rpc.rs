@@ -23,6 +23,7 @@ pub mod opened_snapshots;
 pub mod operations;
 pub mod overview;
 pub mod planning;
+pub mod readiness;
 pub mod releases;
 pub mod security;
 pub mod serving;
@@ -61,6 +62,6 @@ macro_rules! backend {
 #[cfg(feature = "ssr")]
 backend! {
     access account approvals audit bulk_hosts checklist clusters console continuous_backup findings fleet hosts keys
-    maintenance notifications oidc opened_snapshots operations overview planning releases security serving snapshots
-    tokens users vaults
+    maintenance notifications oidc opened_snapshots operations overview planning readiness releases security serving
+    snapshots tokens users vaults
 }

@@ -12,7 +12,7 @@ function partsOf(page: Page) {
   return asked;
 }
 
-test("login, clusters and a cluster's page need no part; the others' heads ask for theirs", async ({ page, console: server }) => {
+test("login and clusters need no part; the others' heads ask for theirs", async ({ page, console: server }) => {
   const asked = partsOf(page);
   await open(page, "/login");
   await logIn(page, server.logins.admin);

@@ -76,8 +76,7 @@ test("a restore finishes while the default storage is full, hangs or refuses con
   await fillLogin(page, "ada", password);
   await live(page);
   await open(page, `${server.url}/clusters/${cluster}`);
-  await page.getByText("Show advice").click();
-  await expect(page.getByRole("region", { name: "Advice" })).toContainText("Backups only on the console's disk");
+  await expect(page.locator("[data-step=backups]")).toHaveAttribute("data-status", "open");
   await shotsWideAndNarrow(page, "storage-finding");
   await open(page, `${server.url}/backups`);
 

@@ -1,28 +1,27 @@
-// Journeys on a cluster's overview: dismissing advice, changing a threshold, and following findings to a repair.
-import { expect, refusal, test } from "./fixtures";
+// Journeys on a cluster's overview: waiving a readiness step, changing a threshold, and following findings to a repair.
+import { ASK_AN_ADMIN, expect, refusal, test } from "./fixtures";
 import { onHost } from "../lib/lab.mjs";
 import { expectOutcome, live, logIn, open, reauthenticateIfAsked, shotsWideAndNarrow, openTab } from "./steps";
 
-test("advice is dismissed and shown again, and a threshold is changed", async ({ page, console: server, cluster, expectedTrouble }) => {
+test("a step is marked as not needed and as needed again, and a threshold is changed", async ({ page, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/set_thresholds"));
   const settings = `/clusters/${cluster.id}/finding-settings`;
   await logIn(page, server.logins.operator);
   await open(page, `/clusters/${cluster.id}`);
   await live(page);
-  const panel = page.getByRole("region", { name: "Advice" });
-  const version = panel.getByRole("listitem").filter({ hasText: "Known issues in this etcd version" });
+  const panel = page.getByRole("region", { name: "Readiness" });
+  const version = panel.locator("[data-step=patch_release]");
   try {
     await page.setViewportSize({ width: 1440, height: 800 });
     for (const name of ["Members", "Cluster map"]) await expect(page.getByRole("region", { name, exact: true })).toBeInViewport({ ratio: 1 });
-    await expect(version).toHaveCount(0);
-    await panel.getByRole("button", { name: "Show advice" }).click();
-    await expect(version).toContainText("Advice");
-    await shotsWideAndNarrow(page, "findings-advice");
-    await version.getByRole("button", { name: "Dismiss" }).click();
-    await expect(version).toHaveCount(0);
-    await panel.getByRole("button", { name: "Show dismissed (1)" }).click();
-    await version.getByRole("button", { name: "Show again" }).click();
-    await expect(version).toContainText("Advice");
+    await panel.getByRole("button", { name: "Show all steps" }).click();
+    await expect(version.getByRole("button", { name: /^Upgrade to/ })).toBeDisabled();
+    await expect(version.locator(".denied")).toContainText(ASK_AN_ADMIN);
+    await shotsWideAndNarrow(page, "readiness-operator");
+    await version.getByRole("button", { name: "Not needed here" }).click();
+    await expect(version).toHaveAttribute("data-status", "not_needed");
+    await version.getByRole("button", { name: "Needed again" }).click();
+    await expect(version).toHaveAttribute("data-status", "open");
 
     await openTab(page, "Config");
     await page.getByRole("button", { name: "Thresholds…" }).click();
@@ -40,11 +39,11 @@ test("advice is dismissed and shown again, and a threshold is changed", async ({
 
     // A change by someone else reaches the open page.
     await openTab(page, "Overview");
+    await expect(version).toHaveAttribute("data-status", "open");
     await server.api.call("PUT", settings, { dismissed: ["version_issues"] });
-    await panel.getByRole("button", { name: "Show dismissed (1)" }).click();
-    await expect(version).toContainText("Dismissed");
+    await expect(version).toHaveAttribute("data-status", "not_needed");
   } finally {
-    await server.api.call("PUT", settings, {});
+    await server.api.call("PUT", settings, { thresholds: null, dismissed: null, not_needed: null });
   }
 });
 
@@ -90,15 +89,4 @@ test("findings name the causes of two faults, and their buttons repair them", as
   await open(page, "/alerts");
   await expect(alerts("Resolved")).toContainText(`Member down: ${failed.name}`, { timeout: 120_000 });
   await shotsWideAndNarrow(page, "alerts-resolved");
-});
-
-test("one click schedules daily snapshots", async ({ page, console: server, cluster }) => {
-  await logIn(page, server.logins.admin);
-  await open(page, `/clusters/${cluster.id}`);
-  await page.getByRole("button", { name: "Show advice" }).click();
-  await page.getByRole("button", { name: "Schedule daily snapshots" }).click();
-  await expect(page.getByText("A snapshot is taken now")).toBeVisible();
-  const [schedule] = await server.api.get(`/clusters/${cluster.id}/schedules`);
-  expect(JSON.stringify(schedule)).toContain("0 2 * * *");
-  await server.api.call("DELETE", `/clusters/${cluster.id}/schedules/${schedule.id}`);
 });

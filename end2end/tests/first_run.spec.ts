@@ -1,4 +1,4 @@
-// A new admin follows the primary buttons from the setup link to a backed-up cluster and an invited colleague.
+// A new admin follows the primary buttons from the setup link to a backed-up cluster, and invites a colleague.
 import { existsSync, readFileSync } from "node:fs";
 import { Api, createToken, until } from "../lib/console.mjs";
 import { authorize } from "../lib/lab.mjs";
@@ -44,7 +44,8 @@ test("the first run needs only primary buttons @soak", async ({ page, freshConso
   await expectOutcome(page.getByText("Done and verified"), 180_000);
   await press("View cluster");
 
-  await press("Invite a colleague");
+  await expect(primary).toHaveText(["Add backup storage"]);
+  await page.getByRole("link", { name: "Invite a colleague" }).click();
   const form = page.getByRole("region", { name: "Invite a user" });
   await form.getByLabel("Name").fill("bruno");
   await form.getByLabel("Role").selectOption("operator");

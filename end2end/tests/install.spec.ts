@@ -207,7 +207,7 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   await expect(page.getByRole("region", { name: "Timeline" }).getByRole("listitem").filter({ hasText: "Install demo" })).toContainText("Done");
   await expect(figure(page, "Last backup")).toContainText(/(ago|now)\s*Scheduled/);
   await expect(figure(page, "Next certificate expiry")).toContainText(/in \d+ d/, { timeout: 40_000 });
-  await expect(page.getByText("TLS is not enabled. Anyone who can reach")).toHaveCount(0);
+  await expect(page.locator("[data-step=tls]")).toHaveAttribute("data-status", "done");
   const { id } = await server.api.healthy("demo");
   expect(await server.api.list(`/clusters/${id}/schedules`)).toMatchObject([{ given: { cron: "0 2 * * *", time_zone: "UTC", enabled: true } }]);
 

@@ -23,6 +23,7 @@ mod opened_snapshots;
 mod operations;
 mod overview;
 mod planning;
+mod readiness;
 mod releases;
 mod security;
 mod serving;

@@ -25,6 +25,7 @@ pub(crate) use cluster_backups::cluster_backups_view;
 pub(crate) use console_backups::ConsoleBackupsPage;
 pub(crate) use snapshot::SnapshotPage;
 pub(crate) use upload::{UploadTarget, upload_dialog};
+pub(crate) use vaults::add_storage_dialog;
 
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;

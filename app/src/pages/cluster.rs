@@ -21,6 +21,7 @@ mod members;
 mod metrics;
 mod notes;
 mod patroni;
+mod readiness;
 mod security;
 mod tabs;
 mod timeline;
@@ -35,14 +36,13 @@ pub(crate) use logs::Logs;
 pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
 pub(crate) use patroni::content as patroni_panel;
+pub(crate) use readiness::panel as readiness_panel;
 pub(crate) use security::{AddApplication, Connect, Security};
 
 use crate::clock::Clock;
 use crate::components::clusters::timeline::TimelineEntry;
 use crate::components::clusters::{backup_status, fleet_rows};
-use crate::components::display::{
-    Cell, DataTable, Tone, empty_state_with_action, fact_list, panel_head, problem_page, text_note,
-};
+use crate::components::display::{Cell, DataTable, empty_state_with_action, fact_list, panel_head, problem_page};
 use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
@@ -53,12 +53,13 @@ use crate::navigate::Navigator;
 use crate::pages::operations::approvals::pending_approvals_panel;
 use crate::pages::operations::operations_table;
 use crate::pages::{browser_tab_title, load_by_path_id, not_found_error};
+use crate::parts::{self, OverviewPanel};
 use crate::rpc::clusters::ClusterPage;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::clusters::{ClusterView, ConnectionMode, HealthReason, Scheme};
+use quorate_domain::clusters::{ClusterView, ConnectionMode, HealthReason};
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId, HostId, MemberId};
@@ -161,10 +162,6 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
     let add_host_shortcuts = can_run_dangerous.then(|| actions::add_host_shortcuts(view.clone()));
     // Omit the tasks that fence a host after a quorum recovery, because the banner already lists those hosts.
     let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
-    let is_plain_http = {
-        let view = view.clone();
-        memo(move || view.with(|v| v.scheme == Scheme::Http))
-    };
     view! {
         {cluster_header(view.clone())}
         {super::fleet::checklist::invitation_prompt()}
@@ -177,6 +174,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
             </section>
             {map::panel(view.clone())}
         </div>
+        {parts::overview_panel(OverviewPanel::Readiness(StoredValue::new(view.clone())))}
         {findings::advice_panel()}
         {host_tasks(cleanups, reload_tasks)}
         {member_actions::dialog(view.clone(), selected_member, can_run_guarded)}
@@ -187,7 +185,6 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
             <section class="panel" aria-label="About">
                 <h2>"About"</h2>
                 {about_panel(view)}
-                {move || is_plain_http.get().then(plain_http_note)}
             </section>
         </div>
     }
@@ -222,14 +219,6 @@ fn has_task_on(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
 /// Returns a callback that reloads the cluster's pending host tasks.
 fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
     Callback::new(move |()| refresh_signal(tasks, rpc::clusters::cluster(id.clone()), |page| page.tasks))
-}
-
-fn plain_http_note() -> AnyView {
-    text_note(
-        Tone::Risk,
-        "TLS is not enabled. Anyone who can reach the client or peer ports has full control of this \
-         cluster. Restrict access to these ports.",
-    )
 }
 
 /// Renders the cluster header: name, health, key facts, tabs and banner.

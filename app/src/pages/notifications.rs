@@ -42,6 +42,14 @@ pub(crate) fn NotificationChannels() -> AnyView {
     .boxed()
 }
 
+/// The form for another page. Each write to `request` opens it.
+pub(crate) fn add_channel_dialog(request: RwSignal<bool>, on_added: Callback<()>) -> AnyView {
+    let editing = RwSignal::new(None);
+    let dialog = editor::dialog(editing, on_added);
+    Effect::new(move |_| editing.set(request.get().then_some(ChannelToEdit(None))));
+    dialog
+}
+
 fn row(channel: &Channel) -> Row {
     let (tone, state) = match (channel.failing_since, channel.last_delivered_at) {
         (Some(_), _) => (Tone::Bad, "failing"),

@@ -36,9 +36,6 @@ calls! {
     /// Gives the snapshots of an unregistered cluster, of which `id` is one, to `cluster`.
     admin fn attach_snapshots(id: SnapshotId, cluster: ClusterId) -> snapshots::Snapshot;
 
-    /// Creates the schedule that the wizards offer.
-    admin fn schedule_daily_snapshots(cluster: ClusterId) -> ();
-
     viewer fn backups(cluster: ClusterId) -> BackupPage;
 
     /// Returns the backup health of every cluster.

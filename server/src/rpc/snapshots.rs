@@ -126,11 +126,6 @@ impl Calls for RequestContext {
         }
     }
 
-    async fn schedule_daily_snapshots(&self, cluster: ClusterId) -> Result<(), Problem> {
-        let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
-        Ok(self.console.backups.create_daily_schedule(&permit).await?)
-    }
-
     async fn schedule_runs(&self, cron: String, time_zone: String) -> Result<Vec<snapshots::NextRun>, Problem> {
         let permit = self.authorize::<act::ViewSnapshots>().await?;
         Ok(self.console.backups.schedule_runs(&permit, &cron, &time_zone)?)

@@ -29,12 +29,12 @@ async fn checklist_is_shown_to_admins_until_it_is_dismissed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn daily_schedule_takes_its_first_snapshot_at_once() {
+async fn restore_test_without_a_schedule_takes_a_snapshot_at_once() {
     let (app, etcd) = tokio::join!(App::with_users(), EtcdCluster::start(1));
     let api = app.api_as(Role::Admin, true).await;
     let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
     let admin = app.logged_in("admin").await;
-    assert_eq!(admin.call("schedule_daily_snapshots", json!({"cluster": id})).await, StatusCode::OK);
+    assert_eq!(admin.call("test_restore", json!({"id": id})).await, StatusCode::OK);
 
     until("the snapshot is good", async || api.get("/snapshots").await[0]["state"] == "good").await;
     assert_eq!(admin.rpc_json("get_checklist", json!({})).await["snapshot"], true);

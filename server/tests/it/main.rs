@@ -28,6 +28,7 @@ mod object_defaults;
 mod openapi;
 mod operation_reference;
 mod point_in_time;
+mod readiness;
 mod recording_defaults;
 mod requests;
 mod rpc_access;

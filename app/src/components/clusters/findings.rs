@@ -59,7 +59,7 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
     let cluster = status.cluster.as_ref();
     Some(match code {
         C::OperationPaused | C::AutoReclaimStarted => (routes::operation(&subject.parse().ok()?), "View operation"),
-        C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup | C::SplitBrain => {
+        C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::SplitBrain => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }
         C::DataLost | C::KeysDeleted => (routes::cluster_backups(cluster?), "View backups"),
@@ -81,7 +81,6 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         }
         C::ChannelFailing => (routes::NOTIFICATIONS.to_owned(), "View channels"),
         C::ConsoleUnprotected | C::StorageUnavailable => (routes::BACKUPS.to_owned(), "View backup storage"),
-        C::BackupsOnConsoleDisk => (routes::SET_UP_STORAGE.to_owned(), "Set up backup storage"),
         C::ConsoleBackupFailed => (routes::CONSOLE_BACKUPS.to_owned(), "View console backups"),
         _ => return None,
     })

@@ -15,9 +15,9 @@ use crate::rpc::console::ConsoleBackupsPage;
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::Action;
 use quorate_domain::backups::snapshots::{SnapshotState, StorageScan, Vault, VaultLocation};
 use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{Action, VaultId};
 use std::convert::identity;
 use std::time::Duration;
 
@@ -214,6 +214,39 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>, console: &ConsoleBackupsPage) 
         {remove_dialog(deleting, on_change)}
     }
     .boxed()
+}
+
+/// The form and its recovery keys, for another page. Each write to `request` opens the form.
+pub(crate) fn add_storage_dialog(request: RwSignal<bool>, on_added: Callback<VaultId>) -> AnyView {
+    let (vaults, task) = (RwSignal::new(Vec::new()), RequestTask::new());
+    let panel = StoragePanel {
+        vaults,
+        data_directory_vaults: StoredValue::default(),
+        needs_console_backups: RwSignal::new(false),
+        editing: RwSignal::new(None),
+        saving_keys: RwSignal::new(None),
+        on_change: Callback::new(|()| ()),
+    };
+    let open_form = move || async move {
+        let console = rpc::console::console_backups().await?;
+        if vaults.try_set(console.vaults).is_none() {
+            panel.data_directory_vaults.set_value(console.data_directory_vaults);
+            panel.needs_console_backups.set(!console.has_external_schedule);
+            panel.editing.set(Some(VaultFormTarget { vault: None, make_default: panel.external_vault().is_none() }));
+        }
+        Ok(())
+    };
+    Effect::new(move |_| {
+        if request.get() {
+            task.run(open_form);
+        }
+    });
+    Effect::new(move |_| {
+        if let Some(added) = panel.saving_keys.get() {
+            untrack(|| on_added.try_run(added.id));
+        }
+    });
+    view! { <ProblemBox problem=task.problem/>{vault_form::dialog(panel)}{vault_keys::dialog(panel)} }.boxed()
 }
 
 fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> AnyView {

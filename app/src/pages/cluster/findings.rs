@@ -1,4 +1,5 @@
-//! A cluster's findings and their buttons. The banner shows the warnings, and the overview has the advice.
+//! A cluster's findings and their buttons. The banner shows the warnings, and the overview has the advice that
+//! the readiness list does not cover.
 
 pub(super) mod queues;
 pub(super) mod thresholds;
@@ -16,6 +17,7 @@ use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
+use quorate_domain::clusters::readiness::StepCode;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Input, Severity};
 use quorate_domain::operations::OperationKind;
@@ -44,18 +46,18 @@ pub(super) fn render_key(status: &FindingStatus) -> impl std::hash::Hash + use<>
 pub(super) fn advice_panel() -> AnyView {
     let (findings, show_advice, show_dismissed) = (Findings::get(), RwSignal::new(false), RwSignal::new(false));
     let has_any =
-        memo(move || findings.list.with(|all| all.iter().any(|status| status.dismissed || is_advice(status))));
+        memo(move || findings.list.with(|all| all.iter().any(|status| is_dismissed(status) || is_advice(status))));
     let shown = move || {
         let mut statuses = findings.list.get();
-        statuses.retain(
-            |status| if status.dismissed { show_dismissed.get() } else { is_advice(status) && show_advice.get() },
-        );
+        statuses.retain(|status| {
+            (is_dismissed(status) && show_dismissed.get()) || (is_advice(status) && show_advice.get())
+        });
         statuses
     };
     let panel = move || {
         let buttons = vec![
             fold_button("advice", findings, is_advice, show_advice),
-            fold_button("dismissed", findings, |status| status.dismissed, show_dismissed),
+            fold_button("dismissed", findings, is_dismissed, show_dismissed),
         ];
         let rows = keyed(shown, render_key, move |status| findings.row(status, ButtonVariant::Plain));
         view! { <section class="panel findings" aria-label="Advice">{panel_head("Advice", buttons)}<ul>{rows}</ul></section> }.boxed()
@@ -68,6 +70,11 @@ fn is_advice(status: &FindingStatus) -> bool {
     !status.dismissed
         && status.finding.severity == Severity::Advice
         && status.finding.code != FindingCode::OperationPaused
+        && StepCode::covering(&status.finding).is_none()
+}
+
+fn is_dismissed(status: &FindingStatus) -> bool {
+    status.dismissed && StepCode::covering(&status.finding).is_none()
 }
 
 fn fold_button(
@@ -148,11 +155,6 @@ impl Findings {
     /// The link to the operation that fixes a finding, or the reason why that operation cannot run.
     fn fix(self, status: &FindingStatus, variant: ButtonVariant) -> Option<AnyView> {
         let finding = &status.finding;
-        if finding.code == FindingCode::NoBackup {
-            return Some(
-                self.if_allowed(Action::ManageSnapshots, "Schedule daily snapshots", || self.schedule_button(variant)),
-            );
-        }
         if finding.code == FindingCode::ConsoleBehind {
             return Some(self.if_allowed(Action::ManageSnapshots, "Accept changes", || self.accept_button(variant)));
         }
@@ -206,18 +208,6 @@ impl Findings {
         let href = self.id.with_value(|id| crate::kinds::path(id, OperationKind::MoveData, None));
         let link = || link_button(ButtonVariant::Plain, href, "Move the data…");
         is_about_disk.then(|| self.if_allowed(OperationKind::MoveData.permission(), "Move the data…", link))
-    }
-
-    fn schedule_button(self, variant: ButtonVariant) -> AnyView {
-        let toasts = Toasts::get();
-        let on_press = self.task.callback(move || async move {
-            rpc::snapshots::schedule_daily_snapshots(self.id.get_value()).await?;
-            toasts.show("A snapshot is taken now, and then every day at 02:00 UTC.");
-            self.list.try_update(|all| all.retain(|status| status.finding.code != FindingCode::NoBackup));
-            Ok(())
-        });
-        view! { <Button label="Schedule daily snapshots" variant=variant busy=self.task.busy on_press=on_press/> }
-            .into_any()
     }
 
     fn accept_button(self, variant: ButtonVariant) -> AnyView {

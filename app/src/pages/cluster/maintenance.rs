@@ -1,6 +1,6 @@
 //! The Maintenance tab: restarts and upgrades, database size, defragmentation, the consistency check and removal.
 
-mod auto_reclaim;
+pub(super) mod auto_reclaim;
 mod consistency;
 mod operations;
 mod prefixes;

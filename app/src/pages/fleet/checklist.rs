@@ -53,7 +53,7 @@ pub(in crate::pages) fn invitation_prompt() -> AnyView {
         view! {
             <div class="next-step">
                 <p>"You are the only user of this console."</p>
-                {link_button(ButtonVariant::Primary, routes::USERS, "Invite a colleague")}
+                {link_button(ButtonVariant::Plain, routes::USERS, "Invite a colleague")}
                 {link_button(ButtonVariant::Bare, routes::FLEET, "View the setup checklist")}
             </div>
         }

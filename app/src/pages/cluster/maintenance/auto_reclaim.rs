@@ -15,11 +15,9 @@ const TITLE: &str = "Automatic space reclamation";
 pub(super) fn panel(id: &ClusterId, is_admin: bool) -> AnyView {
     let stored: FetchedData<AutoReclaim> = FetchedData::new(id, rpc::maintenance::get_auto_reclaim);
     let is_enabled = memo(move || stored.value.with(|value| value.as_ref().map(|state| state.enabled)));
-    let (enabling, task) = (RwSignal::new(false), RequestTask::new());
-    let enable = task.callback(move || async move {
-        let state = rpc::maintenance::set_auto_reclaim(stored.cluster.get_value(), true).await?;
-        let _ = (stored.value.try_set(Some(state)), enabling.try_set(false));
-        Ok(())
+    let enabling = RwSignal::new(false);
+    let on_enabled = Callback::new(move |()| {
+        stored.task.load(stored.value, move || rpc::maintenance::get_auto_reclaim(stored.cluster.get_value()));
     });
     let disable = Callback::new(move |()| {
         stored.task.load(stored.value, move || rpc::maintenance::set_auto_reclaim(stored.cluster.get_value(), false));
@@ -36,11 +34,28 @@ pub(super) fn panel(id: &ClusterId, is_admin: bool) -> AnyView {
             {panel_head(TITLE, button)}
             <ProblemBox problem=stored.task.problem/>
             {move || stored.value.get().map(facts)}
-            <ConfirmDialog open=enabling title="Reclaim space automatically?" confirm_label="Enable" variant=ButtonVariant::Primary task=task on_confirm=enable>
-                <p>"After a NOSPACE alarm, the console defragments the members and disarms the alarm, at most once in 24 hours."</p>
-                <p>"If that is not enough, it takes a snapshot and deletes the history. Current keys are never changed."</p>
-            </ConfirmDialog>
+            {enable_dialog(id.clone(), enabling, on_enabled)}
         </section>
+    }
+    .boxed()
+}
+
+pub(in crate::pages::cluster) fn enable_dialog(
+    id: ClusterId,
+    open: RwSignal<bool>,
+    on_enabled: Callback<()>,
+) -> AnyView {
+    let task = RequestTask::new();
+    let enable = task.callback(move || async move {
+        rpc::maintenance::set_auto_reclaim(id, true).await?;
+        let _ = (open.try_set(false), on_enabled.try_run(()));
+        Ok(())
+    });
+    view! {
+        <ConfirmDialog open=open title="Reclaim space automatically?" confirm_label="Enable" variant=ButtonVariant::Primary task=task on_confirm=enable>
+            <p>"After a NOSPACE alarm, the console defragments the members and disarms the alarm, at most once in 24 hours."</p>
+            <p>"If that is not enough, it takes a snapshot and deletes the history. Current keys are never changed."</p>
+        </ConfirmDialog>
     }
     .boxed()
 }

@@ -1,0 +1,64 @@
+//! The readiness list of a real cluster: who may change it, and the steps that need no form.
+
+use crate::support::{Api, App, assert_contains_all};
+use quorate_domain::Role;
+use quorate_testkit::etcd::EtcdCluster;
+use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, SECRET_ACCESS_KEY, Server};
+use quorate_testkit::until::until;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+async fn step(api: &Api, cluster: &str, code: &str) -> Value {
+    let list = api.get(&format!("/clusters/{cluster}/readiness")).await;
+    list["steps"].as_array().unwrap().iter().find(|step| step["code"] == code).unwrap().clone()
+}
+
+async fn wait_for_status(api: &Api, cluster: &str, code: &str, status: &str) {
+    let description = format!("{code} is {status}");
+    until(Duration::from_secs(60), &description, async || step(api, cluster, code).await["status"] == status).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operator_marks_a_step_as_not_needed_and_reverses_that_with_audit_records() {
+    let (app, etcd) = tokio::join!(App::with_users(), EtcdCluster::start(1));
+    let id = app.api_as(Role::Admin, true).await.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
+    let (viewer, operator) = (app.api_as(Role::Viewer, false).await, app.api_as(Role::Operator, false).await);
+    let (path, body) = (format!("/clusters/{id}/finding-settings"), json!({"not_needed": ["tls"]}));
+
+    assert_eq!(viewer.try_put(&path, body.clone()).await.0, StatusCode::FORBIDDEN);
+    assert_eq!(step(&viewer, &id, "tls").await["status"], "open");
+    assert_eq!(operator.try_put(&path, body).await.0, StatusCode::OK);
+    assert_eq!(step(&viewer, &id, "tls").await["status"], "not_needed");
+
+    let again = json!({"id": id, "step": "tls", "is_needed": true});
+    assert_eq!(app.logged_in("operator").await.call("set_step_needed", again).await, StatusCode::OK);
+    assert_eq!(step(&viewer, &id, "tls").await["status"], "open");
+    let log = app.audit_log().await.join("\n");
+    assert_contains_all(&log, &["cluster.finding_settings", "tls not needed", "defaults"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_and_restore_steps_complete_with_one_call_each_and_authentication_is_noticed() {
+    let (app, etcd, s3) = tokio::join!(App::with_users(), EtcdCluster::start(1), Server::start());
+    let (api, admin) = (app.api_as(Role::Admin, true).await, app.logged_in("admin").await);
+    let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
+    let endpoint = format!("http://{}", s3.address);
+    let place = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "access_key_id": ACCESS_KEY_ID});
+    let storage =
+        json!({"name": "remote", "place": place, "secret_access_key": SECRET_ACCESS_KEY, "encryption": "none"});
+    let vault = api.post("/vaults", storage).await["id"].clone();
+
+    assert_eq!(admin.call("back_up_to", json!({"id": id, "vault": vault})).await, StatusCode::OK);
+    wait_for_status(&api, &id, "backups", "done").await;
+    assert_eq!(admin.call("test_restore", json!({"id": id})).await, StatusCode::OK);
+    wait_for_status(&api, &id, "restore_test", "done").await;
+    let schedules = api.get(&format!("/clusters/{id}/schedules")).await;
+    assert!(schedules[0]["given"]["vault"] == vault && schedules[1].is_null(), "{schedules}");
+
+    wait_for_status(&api, &id, "authentication", "open").await;
+    // An inspection follows each operation that ends later than the previous one.
+    app.clock.advance(1000);
+    api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
+    wait_for_status(&api, &id, "authentication", "done").await;
+}
