@@ -146,7 +146,8 @@ async fn plain_cluster_gets_presets_a_ca_and_replaceable_passwords() {
     let other = json!({"certificate": other.ca_pem(), "key": other.ca_key_pem()});
     api.try_put(&format!("/clusters/{id}/ca"), other).await.assert_invalid("certificate");
 
-    let billing = json!({"name": "billing", "prefixes": ["/billing/"], "tls": false});
+    api.try_put(&format!("/clusters/{id}/finding-settings"), json!({"not_needed": ["tls"]})).await.assert_success();
+    let billing = json!({"name": "billing", "prefixes": ["/billing/"]});
     let lost = Unpacked::new(&add(api, id, billing).await.assert_success());
     assert_eq!(presets().await, ["/service/web/"]);
     api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;

@@ -116,7 +116,7 @@ impl Keys {
         let auth = client.member().auth_state().await.map_err(|error| etcd_auth_problem(&client, error))?;
         let is_retry = self.store.has_incomplete_application(&record.id, &request.name).await?;
         request.check(&auth, is_retry)?;
-        let tls = check_tls(record, request.tls.unwrap_or(true))?;
+        let tls = check_tls(record, request.tls.unwrap_or(self.wants_tls(record).await?))?;
         let kind = match request.client {
             Some(kind) => kind,
             None => ClientKind::detect(&request.prefixes, &self.patroni_prefixes(&record.id, &client).await?),

@@ -8,6 +8,8 @@ use crate::keys::rules::may_access_key;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::applications::presets::{ApplicationOptions, folder_of, patroni_prefix, presets};
 use quorate_domain::clusters::expected::Expected;
+use quorate_domain::clusters::readiness::StepCode;
+use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::keys::Key;
 use quorate_domain::{Action, ClusterId};
 use quorate_etcd::{MemberClient, Range, RangeEnd};
@@ -49,7 +51,15 @@ impl Keys {
         let patroni = self.patroni_prefixes(&record.id, &client).await?;
         let mut keys = first_keys(client.member(), &patroni).await;
         keys.retain(|key| may_access_key(permit.actor(), Action::ViewKeys, &record.id, key.as_bytes()));
-        Ok(ApplicationOptions { presets: presets(&patroni, &keys, &auth), tls: true })
+        Ok(ApplicationOptions { presets: presets(&patroni, &keys, &auth), tls: self.wants_tls(&record).await? })
+    }
+
+    /// Whether the cluster uses TLS, or is expected to.
+    pub(super) async fn wants_tls(&self, record: &ClusterRecord) -> Result<bool, CoreError> {
+        let settings = self.store.finding_settings().await?;
+        let is_not_needed =
+            settings.iter().any(|(id, own)| *id == record.id && own.not_needed.contains(&StepCode::Tls));
+        Ok(record.scheme == Scheme::Https || !is_not_needed)
     }
 
     pub(super) async fn patroni_prefixes(
