@@ -41,6 +41,7 @@ mod operations;
 mod plans;
 mod readiness;
 mod releases;
+mod report;
 mod schedules;
 mod serving;
 mod sessions;
@@ -280,6 +281,8 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(audit::list_audit_events))
         .routes(routes!(audit::export_audit_events))
         .routes(routes!(audit::verify_audit_trail))
+        .routes(routes!(report::get_report))
+        .routes(routes!(report::get_daily_check))
         .routes(routes!(notifications::list_notification_channels, notifications::create_notification_channel))
         .routes(routes!(notifications::edit_notification_channel, notifications::delete_notification_channel))
         .routes(routes!(notifications::test_notification_channel))

@@ -5,6 +5,7 @@
 pub mod audit;
 pub mod files;
 pub mod keys;
+pub mod report;
 pub mod snapshots;
 pub mod support_bundle;
 
@@ -34,6 +35,7 @@ pub fn router(state: &AppState) -> Router {
         .route("/transfers/clusters/{id}/keys/files", routing::post(files::upload))
         .route("/transfers/clusters/{id}/keys/files/{file}", routing::get(files::download))
         .route("/transfers/recovery-sheet", routing::get(recovery_sheet))
+        .route("/transfers/report", routing::get(report::download))
         .route("/transfers/snapshots", routing::post(snapshots::upload))
         .route("/transfers/snapshots/{id}", routing::get(snapshots::download))
         .with_state(state.clone())

@@ -316,6 +316,8 @@ fn access_table() -> Vec<AccessRule> {
         row("create_token", "POST /tokens", Viewer).with_body(json!({"name": "-", "role": "viewer"})),
         row("confirm_token", "POST /tokens/t-none/confirm", Admin),
         row("revoke_token", "DELETE /tokens/t-none", Viewer),
+        row("get_report", "GET /report", Viewer),
+        row("get_daily_check", "GET /check", Viewer),
         row("list_audit_events", "GET /audit", Operator),
         row("export_audit_events", "GET /audit/export", Operator),
         row("verify_audit_trail", "GET /audit/verify", Operator),

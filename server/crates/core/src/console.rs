@@ -5,6 +5,7 @@ mod checklist;
 mod clock_repair;
 mod fleet;
 mod metrics;
+mod report;
 mod restored;
 mod support_bundle;
 

@@ -68,7 +68,8 @@ action_markers!(
     ManageNotifications,
 );
 
-/// Proof that `actor` may perform `A` in a scope. Only `Auth::permit` and `RunPermit::on_behalf_of` create one.
+/// Proof that `actor` may perform `A` in a scope. Only `Auth::permit`, `RunPermit::on_behalf_of` and the audit report
+/// create one.
 #[derive(Clone, Debug)]
 pub struct Permit<A: ActionMarker> {
     actor: Actor,
@@ -78,7 +79,7 @@ pub struct Permit<A: ActionMarker> {
 
 impl<A: ActionMarker> Permit<A> {
     /// Returns the permit, or the reason for the denial. If `scope` is an opened snapshot, `opened` is the scope of its
-    /// cluster. Only `Auth::permit` calls this, so that denials are audited.
+    /// cluster. Call `Auth::permit` instead for anything that the actor requested, so that a denial is audited.
     pub(crate) fn issue(actor: &Actor, scope: &Scope, opened: Option<&Scope>) -> Result<Self, String> {
         let denial = match opened {
             Some(cluster_scope) => opened_snapshot_denial(actor, A::ACTION, cluster_scope),

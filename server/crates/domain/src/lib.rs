@@ -26,6 +26,7 @@ pub mod plural;
 pub mod problem;
 pub mod reading;
 pub mod redaction;
+pub mod report;
 pub mod shell;
 pub mod time;
 pub mod unattended;

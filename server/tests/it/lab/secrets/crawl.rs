@@ -10,12 +10,13 @@ use std::process::Command;
 use tokio::task::JoinHandle;
 
 /// The browser's routes that are neither pages nor part of the API.
-const DOWNLOADS: [&str; 5] = [
+const DOWNLOADS: [&str; 6] = [
     "/metrics",
     "/transfers/audit",
     "/transfers/clusters/{id}/export",
     "/transfers/clusters/{id}/journals",
     "/transfers/clusters/{id}/support-bundle",
+    "/transfers/report",
 ];
 
 pub(super) fn run_with_input(command: &mut Command, input: &[u8]) -> String {
