@@ -79,7 +79,7 @@ enum Command {
     /// Reads the console's URL from QUORATE_URL and an API token from QUORATE_TOKEN, and needs no data directory.
     ///
     /// Exit status: 0 success, 1 error, 2 invalid usage or not confirmed, 3 plan refused, 4 operation paused, 5 cluster
-    /// unhealthy, 6 awaiting approval.
+    /// unhealthy, 6 awaiting approval. `check` has the exit statuses of monitoring plugins.
     Ctl(Box<ctl::CtlArgs>),
     /// Migrate the database to this version and exit (serve migrates automatically)
     Migrate,
@@ -212,7 +212,10 @@ pub fn command() -> clap::Command {
 
 /// Parses the process arguments and runs the command.
 pub fn run() -> ExitCode {
-    let cli = Cli::from_arg_matches(&command().get_matches()).unwrap_or_else(|error| error.exit());
+    let cli = match command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) => cli,
+        Err(error) => return ctl::check::usage_error(&error),
+    };
     match run_command(cli) {
         Ok(code) => code,
         Err(error) => {

@@ -2,6 +2,7 @@
 
 mod auto_reclaim;
 mod change;
+pub(super) mod check;
 mod client;
 mod download;
 mod failure;
@@ -42,7 +43,15 @@ pub(super) struct CtlArgs {
     #[arg(short, long, global = true, value_enum, default_value = "text")]
     output: Format,
     #[command(subcommand)]
-    command: CtlCommand,
+    command: TopCommand,
+}
+
+#[derive(Subcommand)]
+enum TopCommand {
+    /// Check the clusters and the console (exit status 0 OK, 1 warning, 2 critical, 3 unknown)
+    Check(check::CheckArgs),
+    #[command(flatten)]
+    Other(Box<CtlCommand>),
 }
 
 #[derive(Subcommand)]
@@ -198,8 +207,10 @@ enum MemberCommand {
 
 impl CtlArgs {
     pub(super) fn run(self) -> ExitCode {
+        let (is_check, format) = (matches!(self.command, TopCommand::Check(_)), self.output);
         match self.connect_and_run() {
-            Ok(()) => ExitCode::SUCCESS,
+            Ok(code) => code,
+            Err(failure) if is_check => check::fail(format, &failure.message),
             Err(failure) => {
                 print::stderr(&format!("quorate: {}", failure.message));
                 ExitCode::from(failure.status as u8)
@@ -207,12 +218,17 @@ impl CtlArgs {
         }
     }
 
-    fn connect_and_run(self) -> Result<(), Failure> {
+    fn connect_and_run(self) -> Result<ExitCode, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::with_cause("Cannot start the async runtime", &error))?;
         runtime.block_on(async {
             let client = Client::new(self.url.as_deref(), self.ca_file.as_deref())?;
-            Box::pin(self.command.run(&client, self.output)).await
+            match self.command {
+                TopCommand::Check(check) => check.run(&client, self.output).await,
+                TopCommand::Other(command) => {
+                    Box::pin(command.run(&client, self.output)).await.map(|()| ExitCode::SUCCESS)
+                }
+            }
         })
     }
 }
