@@ -125,6 +125,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/snapshots/:id/restore-new") view=Page::Changes(WizardOrOperationPage::RestoreNew) ssr=SsrMode::Async/>
                     <Route path=path!("/alerts") view=Page::Admin(AdminPage::Alerts) ssr=SsrMode::Async/>
                     <Route path=path!("/audit") view=Page::Admin(AdminPage::Audit) ssr=SsrMode::Async/>
+                    <Route path=path!("/report") view=Page::Admin(AdminPage::Report) ssr=SsrMode::Async/>
                     <Route path=path!("/settings") view=Page::Admin(AdminPage::Account) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/users") view=Page::Admin(AdminPage::Users) ssr=SsrMode::Async/>
                     <Route path=path!("/settings/notifications") view=Page::Admin(AdminPage::Notifications) ssr=SsrMode::Async/>

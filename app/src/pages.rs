@@ -13,6 +13,7 @@ pub(crate) mod hosts;
 pub(crate) mod keys;
 pub(crate) mod notifications;
 pub(crate) mod operations;
+pub(crate) mod report;
 
 use crate::components::clusters::context::cluster_context;
 use crate::components::load;

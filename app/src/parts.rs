@@ -22,6 +22,7 @@ use crate::pages::notifications::{NotificationChannels, add_channel_dialog};
 use crate::pages::operations::Operations;
 use crate::pages::operations::approvals::{Approval, Approvals};
 use crate::pages::operations::operation::Operation;
+use crate::pages::report::Report;
 use crate::pages::{cluster, keys};
 use crate::wizards::add_member::AddMember;
 use crate::wizards::adopt_cluster::AdoptCluster;
@@ -119,6 +120,7 @@ pub(crate) enum AdminPage {
     Snapshot,
     Alerts,
     Audit,
+    Report,
     Account,
     Users,
     Tokens,
@@ -203,6 +205,7 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::Snapshot => SnapshotPage(),
         AdminPage::Alerts => Alerts(),
         AdminPage::Audit => Audit(),
+        AdminPage::Report => Report(),
         AdminPage::Account => Account(),
         AdminPage::Users => Users(),
         AdminPage::Tokens => Tokens(),

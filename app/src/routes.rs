@@ -23,6 +23,7 @@ pub(crate) const BACKUPS: &str = "/backups";
 pub(crate) const SET_UP_STORAGE: &str = "/backups?setup=storage";
 pub(crate) const AUDIT: &str = "/audit";
 pub(crate) const AUDIT_EXPORT: &str = "/transfers/audit";
+pub(crate) const REPORT: &str = "/report";
 pub(crate) const SETTINGS: &str = "/settings";
 pub(crate) const USERS: &str = "/settings/users";
 pub(crate) const TOKENS: &str = "/settings/tokens";
@@ -186,6 +187,12 @@ pub(crate) fn escape(text: &str) -> String {
     const PERCENT_ENCODED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':');
     utf8_percent_encode(text, PERCENT_ENCODED).to_string()
+}
+
+/// The audit report as JSON. An empty `cluster` stands for all.
+pub(crate) fn report_file(cluster: &str) -> String {
+    let query = if cluster.is_empty() { "" } else { "?cluster=" };
+    ["/transfers/report", query, &escape(cluster)].concat()
 }
 
 /// Decodes `%XX` and `+`. Returns `None` if the result is not UTF-8.

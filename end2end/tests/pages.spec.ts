@@ -54,6 +54,7 @@ const routes = (cluster: Cluster, member: string, snapshot: string) => {
     "/snapshots/:id/restore-new": [`${backup}/restore-new`, "Restore to a new cluster"],
     "/alerts": ["/alerts", "Alerts"],
     "/audit": ["/audit", "Audit log"],
+    "/report": ["/report", "Audit report"],
     "/settings": ["/settings", "Settings"],
     "/settings/users": ["/settings/users", "Settings"],
     "/settings/single-sign-on": ["/settings/single-sign-on", "Settings"],

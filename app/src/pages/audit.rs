@@ -62,6 +62,7 @@ pub(crate) fn Audit() -> AnyView {
     });
     let export_url = move |format: &'static str| query.with(|query| AuditUrlQuery::parse(query).export_url(format));
     let export_links = view! {
+        {link_button(ButtonVariant::Plain, routes::REPORT, "Audit report")}
         <a class=ButtonVariant::Plain.class() href=move || export_url("csv") download="audit.csv" rel="external">"Export CSV"</a>
         <a class=ButtonVariant::Plain.class() href=move || export_url("ndjson") download="audit.ndjson" rel="external">"Export NDJSON"</a>
     };

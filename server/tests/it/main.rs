@@ -30,6 +30,8 @@ mod operation_reference;
 mod point_in_time;
 mod readiness;
 mod recording_defaults;
+#[cfg(test)]
+mod report;
 mod requests;
 mod rpc_access;
 mod s3;
