@@ -111,8 +111,6 @@ pub(crate) enum AdminPage {
     ClusterLogs,
     ClusterMetrics,
     ClusterBackups,
-    /// Not a page, but only a cluster with Patroni has it.
-    PatroniPanel(StoredValue<quorate_domain::ClusterId>),
     Hosts,
     AddHosts,
     Host,
@@ -141,6 +139,7 @@ pub(crate) enum AdminPage {
 #[derive(Clone, Copy)]
 pub(crate) enum OverviewPanel {
     Readiness(StoredValue<ClusterSignal>),
+    Patroni(StoredValue<quorate_domain::ClusterId>),
 }
 
 #[wasm_split(keys, wasm_split_path = ::leptos::wasm_split, fallible, preload(load_keys))]
@@ -197,7 +196,6 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
         AdminPage::ClusterLogs => cluster::Logs(),
         AdminPage::ClusterMetrics => cluster::Metrics(),
         AdminPage::ClusterBackups => cluster::Backups(),
-        AdminPage::PatroniPanel(id) => cluster::patroni_panel(id),
         AdminPage::Hosts => Hosts(),
         AdminPage::AddHosts => AddHosts(),
         AdminPage::Host => Host(),
@@ -226,6 +224,7 @@ fn admin(page: AdminPage) -> Result<AnyView, SplitLoaderError> {
 fn panels(panel: OverviewPanel) -> Result<AnyView, SplitLoaderError> {
     Ok(match panel {
         OverviewPanel::Readiness(view) => cluster::readiness_panel(view.get_value()),
+        OverviewPanel::Patroni(id) => cluster::patroni_panel(id),
     })
 }
 

@@ -35,7 +35,7 @@ pub(crate) use connection::dialog as connection_dialog;
 pub(crate) use logs::Logs;
 pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
-pub(crate) use patroni::content as patroni_panel;
+pub(crate) use patroni::panel as patroni_panel;
 pub(crate) use readiness::panel as readiness_panel;
 pub(crate) use security::{AddApplication, Connect, Security};
 
@@ -179,7 +179,7 @@ fn overview(page: ClusterPage, activity: Vec<TimelineEntry>) -> AnyView {
         {host_tasks(cleanups, reload_tasks)}
         {member_actions::dialog(view.clone(), selected_member, can_run_guarded)}
         {capabilities::panel(view.clone())}
-        {patroni::panel(id.clone())}
+        {parts::overview_panel(OverviewPanel::Patroni(StoredValue::new(id.clone())))}
         <div class="columns">
             {timeline::panel(id.clone(), &events, activity)}
             <section class="panel" aria-label="About">

@@ -89,11 +89,8 @@ calls! {
     /// Reads the peer links and zones of a cluster.
     viewer fn cluster_links(id: ClusterId) -> ClusterLinks;
 
-    /// Whether Patroni stores its state in a cluster.
-    viewer fn patroni(id: ClusterId) -> bool;
-
     /// Reads the last known state of a cluster's Patroni clusters.
-    viewer fn patroni_health(id: ClusterId) -> KnownPatroni;
+    viewer fn patroni(id: ClusterId) -> KnownPatroni;
 
     /// Removes a cluster from the inventory. Its members keep running.
     admin fn forget_cluster(id: ClusterId) -> ();

@@ -130,12 +130,7 @@ impl Calls for RequestContext {
         Ok(self.console.clusters.links(&permit).await?)
     }
 
-    async fn patroni(&self, id: ClusterId) -> Result<bool, Problem> {
-        let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
-        Ok(!self.console.operations.patroni_health(&permit).await?.clusters.is_empty())
-    }
-
-    async fn patroni_health(&self, id: ClusterId) -> Result<KnownPatroni, Problem> {
+    async fn patroni(&self, id: ClusterId) -> Result<KnownPatroni, Problem> {
         let permit = self.authorize_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
         Ok(self.console.operations.patroni_health(&permit).await?)
     }

@@ -4,12 +4,10 @@
 
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, time};
 use crate::data::{BoxedView, memo, refresh_signal};
-use crate::parts::{AdminPage, on_demand};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniCluster, PatroniNode};
-use std::convert::identity;
 use std::time::Duration;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,20 +31,16 @@ const NODE_COLUMNS: [Column; 6] = [
     Column::text("Version"),
 ];
 
-/// Loads the panel if Patroni uses the cluster.
-pub(super) fn panel(id: ClusterId) -> AnyView {
-    let (id, has_scopes) = (StoredValue::new(id), RwSignal::new(false));
-    Effect::new(move |_| refresh_signal(has_scopes, rpc::clusters::patroni(id.get_value()), identity));
-    on_demand(has_scopes, AdminPage::PatroniPanel(id))
-}
-
-pub(crate) fn content(id: StoredValue<ClusterId>) -> AnyView {
+/// Renders the panel, or nothing if no scopes were found.
+pub(crate) fn panel(id: StoredValue<ClusterId>) -> AnyView {
     let known = RwSignal::new(None::<KnownPatroni>);
-    let refresh = move || refresh_signal(known, rpc::clusters::patroni_health(id.get_value()), Some);
+    let clusters = memo(move || known.get().map(|known| known.clusters).unwrap_or_default());
+    let has_scopes = memo(move || clusters.with(|clusters| !clusters.is_empty()));
+    let refresh = move || refresh_signal(known, rpc::clusters::patroni(id.get_value()), Some);
     Effect::new(move |_| {
         refresh();
         let poll = move || {
-            if !document().hidden() {
+            if has_scopes.get_untracked() && !document().hidden() {
                 refresh();
             }
         };
@@ -55,7 +49,11 @@ pub(crate) fn content(id: StoredValue<ClusterId>) -> AnyView {
         }
     });
 
-    let clusters = memo(move || known.get().map(|known| known.clusters).unwrap_or_default());
+    let content = move || tables(known, clusters);
+    view! { {move || has_scopes.get().then(content)} }.into_any()
+}
+
+fn tables(known: RwSignal<Option<KnownPatroni>>, clusters: Memo<Vec<PatroniCluster>>) -> AnyView {
     let scopes = memo(move || clusters.with(|clusters| clusters.iter().map(scope_row).collect::<Vec<_>>()));
     let nodes = memo(move || clusters.with(|clusters| clusters.iter().flat_map(node_rows).collect::<Vec<_>>()));
     let has_nodes = memo(move || nodes.with(|nodes| !nodes.is_empty()));
