@@ -50,7 +50,7 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
     assert_eq!(without_users["checks"].find_by("name", "patroni_login")["verdict"], "fail");
     let (host, failure) = (cluster.host(0), without_users["checks"].find_by("name", "client_login"));
     let watcher = format!("etcdctl on {} ({})", host.name, host.address);
-    assert!(failure["verdict"] == "fail" && text(&failure["message"]).ends_with(&format!(": {watcher}")), "{failure}");
+    assert!(failure["verdict"] == "fail" && text(&failure["answer"]).ends_with(&format!(": {watcher}")), "{failure}");
     let permissions = json!([{"key": "/service/", "access": "readwrite"}, {"key": "/old/", "access": "write"}]);
     cluster.put_auth_resource("etcd-roles/pg", json!({"permissions": permissions})).await;
     cluster.put_auth_resource("etcd-users/patroni", json!({"password": "patroni-password-1", "roles": ["pg"]})).await;

@@ -44,6 +44,8 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     let node = cluster.get("/patroni").await[0]["nodes"][0].clone();
     assert!(node["role"] == "leader" && node["state"] == "running" && node["version"].is_string(), "{node}");
 
+    assert!(!warnings("rolling_restart").await.contains("patronictl"), "Patroni is paused already");
+    patroni.patronictl("resume");
     assert!(warnings("rolling_restart").await.contains("`patronictl pause pg`"));
 
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
@@ -55,6 +57,7 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     assert_eq!(cluster.exec(0, main_pid).await, pid, "a renewal that restarts members would need the warning");
     patroni.assert_primary_uninterrupted().await;
 
+    patroni.patronictl("pause");
     let operation = cluster.start_until_waiting("rotate_ca").await;
     patroni.assert_primary_uninterrupted().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.issue_client_certificate("patroni").await).await;
