@@ -58,9 +58,8 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
 
     let plan = cluster.plan(OPERATION_KIND, cluster.auth_params(true)).await;
     let checks = plan["checks"].to_string();
-    for expected in
-        ["pg1 (Patroni 3.0.2)", "Users with access to /service/pg/: patroni", "kube-apiserver", "random password"]
-    {
+    assert!(plan["notes"].to_string().contains("random password"), "{}", plan["notes"]);
+    for expected in ["pg1 (Patroni 3.0.2)", "Users with access to /service/pg/: patroni", "kube-apiserver"] {
         assert!(checks.contains(expected), "{expected} in {checks}");
     }
     assert!(checks.contains(&watcher) && !checks.contains("client_login"), "{checks}");
