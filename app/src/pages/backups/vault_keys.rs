@@ -94,7 +94,7 @@ fn identity_link(vault: &Vault, task: RequestTask, needs_download: RwSignal<bool
     let link = move |text: String| {
         let href = format!("data:application/octet-stream,{}", routes::escape(&text));
         let class = move || if needs_download.get() { ButtonVariant::Primary } else { ButtonVariant::Plain }.class();
-        view! { <a class=move || class() href=href download="identity.txt" on:click=move |_| needs_download.set(false)>"Download identity.txt"</a> }.boxed()
+        view! { <a class=class href=href download="identity.txt" on:click=move |_| needs_download.set(false)>"Download identity.txt"</a> }.boxed()
     };
     view! { {move || file.get().map(link)} }.into_any()
 }
