@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::net::TcpListener;
 
 /// The routes and calls that need no version.
-const UNVERSIONED: [&str; 15] = [
+const UNVERSIONED: [&str; 16] = [
     // It has a precondition of its own, the key's revision.
     "put_key",
     // The request is one required value, so it overwrites nothing else.
@@ -23,6 +23,7 @@ const UNVERSIONED: [&str; 15] = [
     "set_disabled",
     "set_queue",
     "set_snapshot_owner",
+    "set_step_needed",
     "set_sudo_password",
     "set_two_person_rule",
     // A filter is private to its user.

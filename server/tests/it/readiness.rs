@@ -3,6 +3,7 @@
 use crate::support::{Api, App, assert_contains_all};
 use quorate_domain::Role;
 use quorate_testkit::etcd::EtcdCluster;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, SECRET_ACCESS_KEY, Server};
 use quorate_testkit::until::until;
 use reqwest::StatusCode;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 async fn step(api: &Api, cluster: &str, code: &str) -> Value {
     let list = api.get(&format!("/clusters/{cluster}/readiness")).await;
-    list["steps"].as_array().unwrap().iter().find(|step| step["code"] == code).unwrap().clone()
+    list["steps"].find_by("code", code).clone()
 }
 
 async fn wait_for_status(api: &Api, cluster: &str, code: &str, status: &str) {
