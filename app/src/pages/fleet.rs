@@ -53,17 +53,13 @@ pub(crate) fn Fleet() -> AnyView {
         }
     });
     let can_install = Session::get().can(Action::RunDangerous);
-    let actions = move || {
-        can_install.then(|| {
-            [
-                link_button(ButtonVariant::Plain, routes::ADOPT, "Adopt"),
-                link_button(ButtonVariant::Plain, routes::INSTALL, "Install a cluster"),
-            ]
-            .collect_view()
-        })
-    };
+    let mut actions = vec![link_button(ButtonVariant::Bare, routes::REPORT, "Audit report")];
+    if can_install {
+        actions.push(link_button(ButtonVariant::Plain, routes::ADOPT, "Adopt"));
+        actions.push(link_button(ButtonVariant::Plain, routes::INSTALL, "Install a cluster"));
+    }
     view! {
-        {page_head("Clusters", actions().into_any())}
+        {page_head("Clusters", actions.into_any())}
         {load(data, |(page, filters, findings, setup_checklist)| {
             let checklist = checklist::panel(setup_checklist, page.views.first().map(|view| view.id.clone()));
             view! { {fleet_findings_panel(findings)} {checklist} {cluster_list(page, filters)} }.boxed()
