@@ -108,8 +108,8 @@ async fn report_shows_each_reader_only_their_part_and_records_no_denial() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn report_names_a_dead_cluster_and_keeps_what_is_known_about_it() {
-    let ((app, admin), mut dead, alive) =
-        tokio::join!(App::with_admin_api(), EtcdCluster::start(1), EtcdCluster::start(1));
+    let (app, mut dead, alive) = tokio::join!(App::with_users(), EtcdCluster::start(1), EtcdCluster::start(1));
+    let admin = app.api_as(Role::Admin, true).await;
     let id = admin.adopt("dead", dead.member(0).client_url(), Value::Null).await;
     admin.adopt("alive", alive.member(0).client_url(), Value::Null).await;
     dead.member_mut(0).kill();
