@@ -28,18 +28,41 @@ impl MemberClient {
     /// Returns whether authentication is enabled. With authentication enabled, etcd requires the `root` role for all
     /// requests in this module.
     pub async fn auth_enabled(&self) -> Result<bool, EtcdError> {
-        self.call_raw(DEADLINE, wire::auth_enabled).await
+        match self.auth_status(DEADLINE).await {
+            Err(error) if error.is_unimplemented() => self.checks_passwords().await,
+            status => Ok(status?.0),
+        }
     }
 
-    /// Returns whether authentication is enabled, and [`Self::auth_revision`].
+    /// Only a failed login shows whether etcd 3.4 has authentication. No user has an empty name.
+    pub(crate) async fn checks_passwords(&self) -> Result<bool, EtcdError> {
+        let login = async |etcd: etcd_client::Client| match etcd
+            .auth_client()
+            .authenticate(String::new(), String::new())
+            .await
+            .map_err(EtcdError::from)
+        {
+            Err(EtcdError::Refused { message, .. }) if message.contains("authentication is not enabled") => Ok(false),
+            Err(error) if !error.is_auth_error() => Err(error),
+            _ => Ok(true),
+        };
+        self.call(DEADLINE, login).await
+    }
+
+    /// Returns whether authentication is enabled, and [`Self::auth_revision`]. It is refused while any member may run
+    /// etcd 3.4: the request enters the Raft log, and such a member panics on it at every start.
     pub async fn auth_status(&self, deadline: Duration) -> Result<(bool, u64), EtcdError> {
+        if !self.has_left_etcd_3_4(deadline).await? {
+            let message = "AuthStatus needs etcd 3.5 or later on all members".into();
+            return Err(EtcdError::Refused { code: tonic::Code::Unimplemented, message });
+        }
         let status = self.call_raw(deadline, wire::auth_status).await?;
         Ok((status.enabled, status.revision))
     }
 
     /// Returns a number that increases with each change to users and roles.
     pub async fn auth_revision(&self, deadline: Duration) -> Result<u64, EtcdError> {
-        Ok(self.call_raw(deadline, wire::auth_status).await?.revision)
+        Ok(self.auth_status(deadline).await?.1)
     }
 
     /// Succeeds if this client has the role `root`, or authentication is disabled.

@@ -4,7 +4,6 @@
 use crate::client::MemberClient;
 use crate::error::EtcdError;
 use crate::kv::RangeEnd;
-use crate::wire;
 use etcd_client::{Permission, PermissionType};
 use std::time::Duration;
 
@@ -43,20 +42,21 @@ impl MemberClient {
     /// disabled, or the user has the `root` role.
     pub async fn granted_ranges(&self, deadline: Duration) -> Result<Option<Vec<GrantedRange>>, EtcdError> {
         let Some(name) = self.endpoint().user() else { return Ok(None) };
-        let auth_confirmed = match self.call_raw(deadline, wire::auth_enabled).await {
-            Ok(false) => return Ok(None),
-            Ok(true) => true,
+        let auth_confirmed = match self.auth_status(deadline).await {
+            Ok((false, _)) => return Ok(None),
+            Ok((true, _)) => true,
             // Only root may read the auth status, so a denial means that authentication is enabled.
             Err(error) if error.is_auth_error() => true,
             Err(error) if error.is_unimplemented() => false,
             Err(error) => return Err(error),
         };
-        let result = self.ranges_of_user(name, deadline).await;
-        match result {
+        let ranges = match self.ranges_of_user(name, deadline).await {
             // A certificate can name a user that etcd does not know. That user has no permissions.
-            Err(error) if error.is_user_not_found() => Ok(auth_confirmed.then(Vec::new)),
-            result => result,
-        }
+            Err(error) if error.is_user_not_found() => Some(Vec::new()),
+            result => result?,
+        };
+        let applies = auth_confirmed || (ranges.is_some() && self.checks_passwords().await?);
+        Ok(ranges.filter(|_| applies))
     }
 
     /// The ranges that a user's roles grant, or `None` if access is unrestricted.

@@ -32,6 +32,24 @@ impl MemberClient {
         Ok(Versions { server, cluster: field("etcdcluster"), storage: field("storage") })
     }
 
+    /// Whether all members run etcd 3.5 or later. It uses only gRPC, because a client port need not serve `/version`.
+    pub(crate) async fn has_left_etcd_3_4(&self, deadline: Duration) -> Result<bool, EtcdError> {
+        let request = async |etcd: etcd_client::Client| {
+            let mut maintenance = etcd.maintenance_client();
+            let version = maintenance.status().await?.version().parse::<Version>().map(Version::major_minor);
+            if !matches!(version, Ok((3, 5))) {
+                return Ok(!version.is_ok_and(|version| version < (3, 5)));
+            }
+
+            // The validation changes nothing, and passes only if the cluster version is 3.5.
+            match maintenance.downgrade(DowngradeOptions::Validate("3.4".into())).await.map_err(EtcdError::from) {
+                Err(error) if error.to_string().contains("downgrade") => Ok(false),
+                result => result.map(|_| true),
+            }
+        };
+        self.call(deadline, request).await
+    }
+
     /// Whether each feature gate is enabled. Empty before etcd 3.6.
     pub async fn feature_gates(&self, deadline: Duration) -> Result<BTreeMap<String, bool>, EtcdError> {
         let metrics = self.metrics(deadline).await?;

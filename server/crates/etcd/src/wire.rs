@@ -65,11 +65,7 @@ pub struct AuthStatusResponse {
     pub revision: u64,
 }
 
-/// Returns whether authentication is enabled. etcd before 3.5 does not implement this request.
-pub async fn auth_enabled(connection: Connection) -> Result<bool, EtcdError> {
-    Ok(auth_status(connection).await?.enabled)
-}
-
+/// Only `MemberClient::auth_status` knows when this request is safe.
 pub async fn auth_status(connection: Connection) -> Result<AuthStatusResponse, EtcdError> {
     let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;

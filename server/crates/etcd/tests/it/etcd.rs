@@ -230,3 +230,20 @@ async fn etcd_client_requests_succeed_in_a_spawned_tokio_task() {
     });
     reply.await.expect("task").expect("status");
 }
+
+#[tokio::test]
+async fn reading_the_authentication_state_spares_the_3_4_members_of_a_mixed_cluster() {
+    let mut cluster = EtcdCluster::start_version("3.4.23", 3).await;
+    assert!(!cluster.client(0).auth_enabled().await.expect("the state on 3.4"));
+    cluster.member_mut(0).kill();
+    cluster.member_mut(0).set_version(VERSION);
+    cluster.member_mut(0).run();
+    cluster.wait_for_leader_among(&[0, 1, 2]).await;
+
+    assert!(cluster.client(0).auth_revision(CALL_TIMEOUT).await.is_err());
+    assert!(!cluster.client(0).auth_state().await.expect("the state of a mixed cluster").enabled);
+    cluster.client(1).canary_put(KEY, b"1", CALL_TIMEOUT).await.expect("a 3.4 member applies later entries");
+
+    cluster.enable_auth(1).await;
+    assert!(cluster.client(1).auth_enabled().await.unwrap_or_else(|error| error.is_auth_error()));
+}
