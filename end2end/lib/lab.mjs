@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { fileURLToPath } from "node:url";
 
 const SCRIPT = fileURLToPath(new URL("../lab/lab.sh", import.meta.url));
-const DIR = process.env.LAB_DIR ?? "/var/lib/quorate-lab";
+export const DIR = process.env.LAB_DIR ?? "/var/lib/quorate-lab";
 
 /** Base of the download URL of the lab's etcd releases. */
 export const MIRROR = "http://10.77.0.1:8000";
@@ -43,6 +43,9 @@ export function labAsync(args) {
 
 /** Runs a shell script on a host, without ssh. */
 export const onHost = (number, script, input) => lab(["exec", number, "sh", "-c", script], input);
+
+/** Writes a file on a host, with the options of `install`. Node's standard input is a socket, which /dev/stdin cannot open. */
+export const writeOnHost = (number, path, content, options = "-m 644") => onHost(number, `cat | install -D ${options} /dev/stdin ${path}`, content);
 
 /** Lets a public key log in to all logins of the hosts. */
 export function authorize(numbers, publicKey) {
