@@ -71,6 +71,15 @@ impl Pki {
             return Ok(TlsFiles { ca: pki.console_trust, certificate });
         }
 
+        if !has_ca && uses_tls(record) {
+            // `enable_tls` needs the peers' CA, so a certificate from a new CA could never work.
+            return Err(CoreError::conflict(format!(
+                "The peers of {} use TLS with a CA whose key the console lacks. Import that CA on the Security tab \
+                 first, or clear Use TLS",
+                record.name
+            )));
+        }
+
         self.check_can_issue(actor, record).await?;
         if !has_ca {
             let mut tx = self.store.begin().await?;
