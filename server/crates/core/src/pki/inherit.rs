@@ -11,14 +11,20 @@ use quorate_store::CertificateName;
 
 #[quorate_macros::boxed_futures]
 impl Pki {
-    /// Copies the CAs of `predecessor`, unless the cluster has a CA or trusts another one.
-    pub(crate) async fn inherit_cas(&self, record: &ClusterRecord, predecessor: &ClusterId) -> Result<(), CoreError> {
-        if !uses_tls(record) {
+    /// Copies the CAs of `predecessor`, unless the cluster has a CA or trusts another one. A cluster without TLS
+    /// needs them for the downloads of its applications. It trusts no CA, so its identity must be proven otherwise.
+    pub(crate) async fn inherit_cas(
+        &self,
+        record: &ClusterRecord,
+        predecessor: &ClusterId,
+        is_proven: bool,
+    ) -> Result<(), CoreError> {
+        if !is_proven && !uses_tls(record) {
             return Ok(());
         }
         let Some(kept) = self.load_cluster_pki(predecessor).await?.current else { return Ok(()) };
         let own = self.load_cluster_pki(&record.id).await?;
-        // `console_trust` is empty if only the peer connections use TLS. Planning then checks the members' CA files.
+        // `console_trust` is empty unless the clients use TLS. Planning then checks the members' CA files.
         let is_trusted = own.console_trust.is_empty() || trusts(&own.console_trust, &kept.pem, self.now());
         if own.current.is_some() || !is_trusted {
             return Ok(());

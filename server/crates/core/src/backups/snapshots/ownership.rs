@@ -41,7 +41,7 @@ impl Backups {
                 let has_keys = self.has_keys_of(&record.id, &snapshot).await;
                 // Restrictions grant nothing, so they need no proof.
                 if has_keys != Some(false) {
-                    self.inherit_from_owner_of(&snapshot, &record).await?;
+                    self.inherit_from_owner_of(&snapshot, &record, has_keys == Some(true)).await?;
                 }
                 if has_keys == Some(true) {
                     owners.entry(snapshot.id.clone()).or_default().push((snapshot, record.clone()));
@@ -59,7 +59,12 @@ impl Backups {
     }
 
     /// Gives a cluster the access restrictions and the CAs of the removed cluster that `snapshot` belongs to.
-    async fn inherit_from_owner_of(&self, snapshot: &Snapshot, record: &ClusterRecord) -> Result<(), CoreError> {
+    async fn inherit_from_owner_of(
+        &self,
+        snapshot: &Snapshot,
+        record: &ClusterRecord,
+        is_proven: bool,
+    ) -> Result<(), CoreError> {
         let Some(predecessor) = &snapshot.roles_of else { return Ok(()) };
 
         // Inherit only once, so that an admin can lift a restriction.
@@ -73,7 +78,7 @@ impl Backups {
             draft.write(&mut tx, self.now()).await?;
             tx.commit().await?;
         }
-        self.pki.inherit_cas(record, predecessor).await
+        self.pki.inherit_cas(record, predecessor, is_proven).await
     }
 
     /// The newest snapshot of each unregistered cluster that may be this cluster.
@@ -131,7 +136,7 @@ impl Backups {
             Some(cluster) => {
                 permit.ensure_covers(Some(cluster), || CoreError::not_found("cluster", cluster))?;
                 let record = self.clusters.load_cluster_record(cluster).await?;
-                self.inherit_from_owner_of(&snapshot, &record).await?;
+                self.inherit_from_owner_of(&snapshot, &record, true).await?;
                 AuditDraft::by(permit.actor(), "cluster.attach_snapshots", &record.name)
             }
             None if snapshot.cluster.is_none() => return Ok(snapshot),
