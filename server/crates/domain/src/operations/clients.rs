@@ -255,7 +255,12 @@ impl Client<'_> {
     fn with(&self, (status, reason): (ClientStatus, String)) -> SurveyedClient {
         let first = self.connections.first();
         let name = match self.node {
-            Some((scope, node)) => format!("Patroni node {} of {}", node.name, scope.name()),
+            Some((scope, node)) => {
+                let unidentified = self.connections.iter().find(|connection| connection.program_name().is_empty());
+                let others =
+                    unidentified.map(|connection| format!(" and any other program on {}", connection.source()));
+                format!("Patroni node {} of {}{}", node.name, scope.name(), others.unwrap_or_default())
+            }
             None => first.map(|connection| connection.source()).unwrap_or_default(),
         };
         let address = first.map(|connection| connection.address.clone()).unwrap_or_default();

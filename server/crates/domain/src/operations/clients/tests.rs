@@ -99,3 +99,14 @@ fn client_is_known_to_lack_a_login_only_if_no_user_would_give_it_access() {
     assert_eq!(judged("billing", "billing"), [NotMoved, Unknown]);
     assert_eq!(judged(ROOT, ROOT), [Unknown, Unknown]);
 }
+
+#[test]
+fn unidentified_connection_from_a_patroni_host_is_not_attributed_to_patroni_alone() {
+    let name = |connections: &[ClientConnection]| with_patroni(connections, 2).remove(0).name;
+    for traffic in [Idle, NotSampled, Tls] {
+        let mut connections = from("db1", &[PlainPatroni, traffic]);
+        assert_eq!(name(&connections), "Patroni node pg1 of pg and any other program on db1");
+        connections[1].program = "patroni".into();
+        assert_eq!(name(&connections), "Patroni node pg1 of pg");
+    }
+}
