@@ -6,7 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_core::clock::{Clock, SystemClock, TestClock};
 use quorate_domain::clusters::applications::{Application, ClientKind};
-use quorate_domain::{ClusterId, Role};
+use quorate_domain::pki::CaSlot;
+use quorate_domain::{ClusterId, Role, Timestamp};
 use quorate_etcd::RawCredentials;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SecuredEtcd, VERSION, etcd_binary};
 use quorate_testkit::json::{ReplyExt, ValueExt};
@@ -161,6 +162,29 @@ async fn plain_cluster_gets_presets_a_ca_and_replaceable_passwords() {
     api.try_put(&format!("/clusters/{id}/etcd-roles/pg"), role).await.assert_success();
     let listed = api.get(&format!("/clusters/{id}/applications")).await;
     assert_eq!((listed.items().count(), &listed[0]["prefixes"]), (1, &json!(["/db/pg/"])));
+
+    let certificates = async || api.get(&format!("/clusters/{id}/ca")).await["clients"].clone();
+    assert!(certificates().await.get("pg").is_some());
+    api.call_ok(Method::DELETE, &format!("/clusters/{id}/etcd-users/pg"), Value::Null).await;
+    assert_eq!(certificates().await, json!({}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_certificates_of_the_remaining_ca_are_listed_after_a_rotation() {
+    let ClusterFixture { app, cluster: id, .. } = &ClusterFixture::new(1).await;
+    let (store, cluster): (_, ClusterId) = (app.open_store().await, id.parse().expect("an ID"));
+    let (old, new) = ((CaSlot::Current, Timestamp(1)), (CaSlot::Next, Timestamp(2)));
+    // A rollback, and then a rotation that ends.
+    for ((kept, end), names) in [(old, ["both", "old"]), (new, ["both", "new"])] {
+        let mut tx = store.begin().await.expect("a transaction");
+        for (name, (ca, not_after)) in [("old", old), ("both", old), ("both", new), ("new", new)] {
+            tx.put_client_certificate(&cluster, name, ca, not_after).await.expect("written");
+        }
+        tx.keep_client_certificates_of(&cluster, kept).await.expect("written");
+        tx.commit().await.expect("committed");
+        let listed = store.client_certificates(Some(&cluster)).await.expect("read");
+        assert_eq!(listed, names.map(|name| (cluster.clone(), name.to_owned(), end)));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -83,14 +83,20 @@ impl Store {
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 
-    /// The cluster, name and expiry of the client certificates of one cluster or of all clusters.
+    /// The cluster, name and expiry of the newest client certificate of each name, of one cluster or of all clusters.
     pub async fn client_certificates(
         &self,
         cluster: Option<&ClusterId>,
     ) -> Result<Vec<(ClusterId, String, Timestamp)>> {
         let query = match cluster {
-            Some(id) => sqlx::query("SELECT * FROM client_certificates WHERE cluster = ?").bind(id.as_str()),
-            None => sqlx::query("SELECT * FROM client_certificates"),
+            Some(id) => sqlx::query(
+                "SELECT cluster, name, max(not_after) AS not_after FROM client_certificates
+                 WHERE cluster = ? GROUP BY name",
+            )
+            .bind(id.as_str()),
+            None => sqlx::query(
+                "SELECT cluster, name, max(not_after) AS not_after FROM client_certificates GROUP BY cluster, name",
+            ),
         };
         let rows = self.reader().all(query, READ_ACTION).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.cell("name")?, row.timestamp("not_after")?))).collect()
@@ -172,11 +178,23 @@ impl Tx {
         &mut self,
         cluster: &ClusterId,
         name: &str,
+        ca: CaSlot,
         not_after: Timestamp,
     ) -> Result<()> {
-        let query =
-            sqlx::query("INSERT OR REPLACE INTO client_certificates (cluster, name, not_after) VALUES (?, ?, ?)");
-        self.execute(query.bind(cluster.as_str()).bind(name).bind(not_after.0), "saving a certificate").await.map(drop)
+        let query = sqlx::query(
+            "INSERT OR REPLACE INTO client_certificates (cluster, name, ca, not_after) VALUES (?, ?, ?, ?)",
+        );
+        let query = query.bind(cluster.as_str()).bind(name).bind(ca.as_str()).bind(not_after.0);
+        self.execute(query, "saving a certificate").await.map(drop)
+    }
+
+    /// Keeps only the client certificates from the CA in `kept`, which is the current CA from now on.
+    pub async fn keep_client_certificates_of(&mut self, cluster: &ClusterId, kept: CaSlot) -> Result<()> {
+        let query = sqlx::query("DELETE FROM client_certificates WHERE cluster = ? AND ca != ?");
+        self.execute(query.bind(cluster.as_str()).bind(kept.as_str()), "deleting certificates").await?;
+
+        let query = sqlx::query("UPDATE client_certificates SET ca = ? WHERE cluster = ?");
+        self.execute(query.bind(CaSlot::Current.as_str()).bind(cluster.as_str()), "saving certificates").await.map(drop)
     }
 
     pub async fn delete_client_certificate(&mut self, cluster: &ClusterId, name: &str) -> Result<()> {

@@ -19,7 +19,7 @@ const MAX_COMMON_NAME_CHARS: usize = 64;
 
 /// The slot of the CA that issues client certificates. During a rotation, that is the next CA once the console trusts
 /// it, which the console does only after all members do.
-fn issuing_slot(pki: &ClusterPki) -> CaSlot {
+pub(super) fn issuing_slot(pki: &ClusterPki) -> CaSlot {
     let trusted = inspect_each(&pki.console_trust);
     let rotating = pki.next.iter().any(|next| trusted.iter().any(|ca| ca.fingerprint == next.fingerprint));
     if rotating { CaSlot::Next } else { CaSlot::Current }
@@ -103,7 +103,8 @@ impl Pki {
         name: &str,
         info: &CertificateInfo,
     ) -> Result<(), CoreError> {
-        tx.put_client_certificate(&record.id, name, info.not_after).await?;
+        let ca = issuing_slot(&self.load_cluster_pki(&record.id).await?);
+        tx.put_client_certificate(&record.id, name, ca, info.not_after).await?;
         let detail = format!("{}, SHA-256 {}", info.subject, info.fingerprint);
         audit_draft(actor, "client_certificate.issue", record).detail(&detail).write(tx, self.now()).await?;
         Ok(())

@@ -1,5 +1,6 @@
 //! Implements the certificate effects of operations that run in the console. Each function is idempotent.
 
+use super::clients::issuing_slot;
 use super::{Pki, missing_ca_error};
 use crate::blocking::blocking;
 use crate::error::CoreError;
@@ -106,6 +107,7 @@ impl Pki {
         let mut tx = self.store.begin().await?;
         if let Some((certificate, key)) = tx.certificate_with_key(cluster, &CertificateName::Ca(CaSlot::Next)).await? {
             tx.delete_certificates(cluster).await?;
+            tx.keep_client_certificates_of(cluster, CaSlot::Next).await?;
             tx.put_certificate(cluster, &CertificateName::Ca(CaSlot::Current), &certificate, &key).await?;
         }
         Ok(tx.commit().await?)
@@ -166,6 +168,15 @@ impl Pki {
             credentials.ca = ca;
             Ok(())
         };
-        self.clusters.update_access(cluster, access, change).await
+        self.clusters.update_access(cluster, access, change).await?;
+
+        // The rollback of a rotation ends the trust in the next CA, and so in its client certificates.
+        let pki = self.load_cluster_pki(cluster).await?;
+        if pki.next.is_some() && issuing_slot(&pki) == CaSlot::Current {
+            let mut tx = self.store.begin().await?;
+            tx.keep_client_certificates_of(cluster, CaSlot::Current).await?;
+            tx.commit().await?;
+        }
+        Ok(())
     }
 }

@@ -351,7 +351,13 @@ fn certificate_rows(cluster: &ClusterReport, now: Timestamp) -> Vec<[String; 5]>
             }
         });
     let issued = cluster.client_certificates.iter().map(|(name, not_after)| {
-        row("Client".to_owned(), name.clone(), &CertificateInfo { not_after: *not_after, ..CertificateInfo::default() })
+        let info = CertificateInfo { not_after: *not_after, ..CertificateInfo::default() };
+        let mut cells = row("Client".to_owned(), name.clone(), &info);
+        // The console stores only the date, so it cannot verify the certificate.
+        if info.validity(now) == Validity::Valid {
+            cells[4] = "Not expired".into();
+        }
+        cells
     });
     served.chain(issued).collect()
 }

@@ -62,7 +62,14 @@ impl Tx {
         self.execute(query, "saving an application").await.map(drop)
     }
 
+    /// Also retires the application's certificate. An incomplete application has none.
     pub async fn delete_application(&mut self, cluster: &ClusterId, name: &str) -> Result<()> {
+        let query = sqlx::query(
+            "DELETE FROM client_certificates WHERE cluster = ?1 AND name = ?2
+                 AND EXISTS (SELECT 1 FROM applications WHERE cluster = ?1 AND name = ?2 AND complete)",
+        );
+        self.execute(query.bind(cluster.as_str()).bind(name), "deleting a certificate").await?;
+
         let query = sqlx::query("DELETE FROM applications WHERE cluster = ? AND name = ?");
         self.execute(query.bind(cluster.as_str()).bind(name), "deleting an application").await.map(drop)
     }
