@@ -56,6 +56,10 @@ test("the primary buttons add an application for Patroni and for each folder", a
 
     await open(page, `/clusters/${cluster}/security`);
     await expect(panel("Roles").getByRole("cell", { name: "readwrite on prefix /billing/", exact: true })).toBeVisible();
+    await panel("Applications").getByRole("row", { name: "patroni-pg" }).getByRole("button", { name: "New certificate…" }).click();
+    await page.getByRole("button", { name: "Issue certificate" }).click();
+    await expect(panel("Applications")).toContainText("It has no Common Name");
+    await expect(panel("Applications").getByRole("link", { name: "Download client.key" })).toBeVisible();
     await panel("Applications").getByRole("row", { name: "billing" }).getByRole("button", { name: "New download…" }).click();
     await page.getByRole("button", { name: "Replace password" }).click();
     const second = await download("New download", "billing", "etcdctl.env");

@@ -99,7 +99,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
     .boxed()
 }
 
-fn download_links(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
+pub(super) fn download_links(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyView {
     let link = |(file, pem): (&'static str, &String)| {
         let href = format!("data:application/octet-stream,{}", routes::escape(pem));
         view! { <a class="button" href=href download=file>{format!("Download {file}")}</a> }.boxed()

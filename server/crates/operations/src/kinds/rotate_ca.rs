@@ -102,8 +102,9 @@ impl CaRotation<'_> {
             self.survey.nodes.iter().map(|node| write_and_verify_lane(node, &self.target, self.certificates(node)));
         let confirmation = Confirmation {
             label: "Switch to the new CA".into(),
-            prompt: "The members trust both CAs. On the Security tab, issue a new certificate for every client, and install \
-                       it with the new CA file. When you continue, clients with the old files lose access."
+            prompt: "The members trust both CAs. On the Security tab, select New certificate for each application, \
+                       which keeps its password. For other clients, use Connect. Install each certificate with the new \
+                       CA file. When you continue, clients with the old files lose access."
                 .into(),
         };
         let title = "Replace the members' certificates and verify that they are served";
