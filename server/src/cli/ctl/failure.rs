@@ -40,8 +40,25 @@ impl Failure {
         Self::error(message)
     }
 
+    /// Names the flag `--accept` where the server's advice names the API's parameter.
+    pub(super) fn with_accept_flag(self) -> Self {
+        Self::new(self.status, self.message.replace("(accept=", "(--accept "))
+    }
+
     /// Appends a line to the message.
     pub(super) fn with_hint(self, hint: &str) -> Self {
         Self::new(self.status, format!("{}\n{hint}", self.message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::operations::acceptance::PLAIN_HTTP_CLIENTS;
+
+    #[test]
+    fn advice_to_accept_a_check_names_the_flag() {
+        let failure = Failure::error(PLAIN_HTTP_CLIENTS.failure("", "plain HTTP", "Switch").advice).with_accept_flag();
+        assert!(failure.message.ends_with("(--accept plain_http_clients)"), "{failure:?}");
     }
 }

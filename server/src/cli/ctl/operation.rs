@@ -111,7 +111,8 @@ impl OperationCommand {
         }
         print::stderr(&format_detail(&detail));
         args.confirm.prompt_for_confirmation(None)?;
-        client.post::<OperationSummary>(&format!("/operations/{id}/{}{query}", action.as_str()), &json!({})).await?;
+        let path = format!("/operations/{id}/{}{query}", action.as_str());
+        client.post::<OperationSummary>(&path, &json!({})).await.map_err(Failure::with_accept_flag)?;
         follow(client, format, id, expected_state).await.map(|_| ())
     }
 }
