@@ -1,7 +1,7 @@
 //! Applications, with their downloads used by etcdctl against a real etcd.
 
 use crate::keys::ClusterFixture;
-use crate::support::{Api, App, assert_contains_all, read_files};
+use crate::support::{Api, App, assert_contains_all, read_files, until};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_core::clock::{Clock, SystemClock, TestClock};
@@ -207,4 +207,43 @@ async fn interrupted_attempt_is_repeated_without_its_leftovers() {
     api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
     download.assert_can_write("/new/a");
     assert!(download.put("/old/a").contains("permission denied"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_ca_is_generated_while_the_peers_use_another() {
+    let ClusterFixture { app, cluster: id, admin: api, .. } = &ClusterFixture::new(1).await;
+    let store = app.open_store().await;
+    let mut record = store.clusters().await.expect("clusters").remove(0);
+    record.members[0].peer_url = record.members[0].peer_url.replace("http:", "https:");
+    let mut tx = store.begin().await.expect("a transaction");
+    tx.set_cluster_members(&record.id, &record.members).await.expect("written");
+    tx.commit().await.expect("committed");
+
+    let request = json!({"name": "app", "prefixes": ["/app/"]});
+    let refusal = add(api, id, request.clone()).await.assert_status(StatusCode::CONFLICT);
+    assert_contains_all(&refusal.to_string(), &["Import that CA"]);
+
+    let peers = Pki::new("the peers' CA");
+    let ca = json!({"certificate": peers.ca_pem(), "key": peers.ca_key_pem()});
+    let imported = api.try_put(&format!("/clusters/{id}/ca"), ca).await.assert_success();
+    let download = Unpacked::new(&add(api, id, request).await.assert_success());
+    assert_eq!(imported["current"]["pem"], download.read("ca.crt"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ca_of_the_downloads_returns_when_a_plain_cluster_is_adopted_again() {
+    let etcd = EtcdCluster::start(1).await;
+    let endpoint = etcd.member(0).client_url().to_owned();
+    let put = async |etcd: quorate_etcd::etcd_client::Client| Ok(etcd.kv_client().put("/app/a", "x", None).await?);
+    etcd.client(0).call(CALL_TIMEOUT, put).await.expect("written");
+    let fixture = ClusterFixture::with_cluster(etcd, Value::Null).await;
+    let (api, removed) = (&fixture.admin, &fixture.cluster);
+    let request = json!({"name": "app", "prefixes": ["/app/"]});
+    let download = Unpacked::new(&add(api, removed, request).await.assert_success());
+    fixture.take_snapshot().await;
+
+    api.call_ok(Method::DELETE, &format!("/clusters/{removed}"), Value::Null).await;
+    let path = format!("/clusters/{}/ca", api.adopt("orders", &endpoint, Value::Null).await);
+    until("the CA has returned", async || !api.get(&path).await["current"].is_null()).await;
+    assert_eq!(api.get(&path).await["current"]["pem"], download.read("ca.crt"));
 }

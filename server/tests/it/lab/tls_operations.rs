@@ -47,6 +47,8 @@ async fn certificate_renewal_needs_no_restart_and_ca_rotation_rejects_old_client
         [3, 3]
     );
     cluster.env.app.finish_with_action(&operation, "proceed").await;
+    let listed = cluster.get("/ca").await["clients"].take();
+    assert!(listed.get("new").is_some() && listed.get("old").is_none(), "{listed}");
     // Make the old client trust the new CA, so that a failure can only mean that the members reject its certificate.
     cluster.exec(0, "cp /root/new/ca /root/old/ca").await;
     assert_eq!(

@@ -32,7 +32,9 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     let (status, refusal) =
         cluster.env.app.request(Method::POST, &format!("/operations/{operation}/proceed"), None).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refusal}");
-    assert!(refusal.to_string().contains("would lose access: Patroni node pg1 of pg\""), "{refusal}");
+    // The node is the only client. Its name mentions other programs if one of its connections was idle.
+    let names = text(&refusal["title"]).split_once("would lose access: ").expect("a list").1.to_owned();
+    assert!(names.starts_with("Patroni node pg1 of pg") && !names.contains(','), "{refusal}");
 
     patroni.switch_endpoints(&endpoints("https"), &cluster.issue_client_certificate("patroni").await).await;
     let survey = cluster.env.app.get(&format!("/operations/{operation}/clients")).await;
