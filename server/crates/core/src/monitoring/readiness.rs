@@ -1,7 +1,7 @@
 //! Gathers the facts for the readiness lists. Only an inspection contacts a cluster; a request for a list does not.
 
 use super::Monitoring;
-use crate::backups::snapshots::BackupReadiness;
+use crate::backups::snapshots::{BackupReadiness, next_run};
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::applications::Application;
@@ -75,7 +75,8 @@ impl Monitoring {
                 default_storage: default_storage.as_ref(),
                 backups: facts,
                 backup_health: health,
-                has_snapshot_in_bucket: in_bucket.contains(id),
+                bucket_snapshot: in_bucket.get(id),
+                run_after: next_run,
                 is_drill_running: drilling.contains(id),
                 channels: &channels,
                 applications: applications.get(id).map(Vec::as_slice).unwrap_or_default(),

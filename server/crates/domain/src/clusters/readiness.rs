@@ -7,7 +7,7 @@ mod tests;
 use super::applications::Application;
 use super::patroni::PatroniCluster;
 use super::{ClusterRecord, ClusterView, HealthLevel};
-use crate::backups::snapshots::{BackupFacts, BackupHealth};
+use crate::backups::snapshots::{BackupFacts, BackupHealth, NewSchedule, Snapshot};
 use crate::ids::ChannelId;
 use crate::monitoring::findings::{Finding, FindingCode, FindingSettings, Severity};
 use crate::notifications::Channel;
@@ -309,7 +309,10 @@ pub struct ReadinessFacts<'a> {
     pub default_storage: Option<&'a VaultId>,
     pub backups: &'a BackupFacts,
     pub backup_health: &'a BackupHealth,
-    pub has_snapshot_in_bucket: bool,
+    /// The newest backup in any bucket.
+    pub bucket_snapshot: Option<&'a Snapshot>,
+    /// Returns the first run of a schedule after a time.
+    pub run_after: fn(&NewSchedule, Timestamp) -> Option<Timestamp>,
     pub is_drill_running: bool,
     pub channels: &'a [Channel],
     pub applications: &'a [Application],

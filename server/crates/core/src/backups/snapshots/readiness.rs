@@ -4,7 +4,7 @@ use crate::backups::Backups;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::backups::snapshots::{
-    BackupFacts, BackupHealth, NewDrill, NewSchedule, Schedule, VaultLocation, default_drill_cron,
+    BackupFacts, BackupHealth, NewDrill, NewSchedule, Schedule, Snapshot, VaultLocation, default_drill_cron,
 };
 use quorate_domain::clusters::readiness::{Storage, StoragePlace};
 use quorate_domain::{ClusterId, VaultId};
@@ -13,7 +13,8 @@ use std::collections::{HashMap, HashSet};
 pub(crate) struct BackupReadiness {
     pub storage: Vec<Storage>,
     pub clusters: HashMap<ClusterId, (BackupFacts, BackupHealth)>,
-    pub in_bucket: HashSet<ClusterId>,
+    /// Each cluster's newest backup in a bucket.
+    pub in_bucket: HashMap<ClusterId, Snapshot>,
     pub drilling: HashSet<ClusterId>,
 }
 
@@ -39,7 +40,10 @@ impl Backups {
         Ok(BackupReadiness {
             storage,
             clusters: facts.into_iter().zip(healths).map(|((id, facts), (_, health))| (id, (facts, health))).collect(),
-            in_bucket: in_bucket.into_iter().filter_map(|snapshot| snapshot.cluster).collect(),
+            in_bucket: in_bucket
+                .into_iter()
+                .filter_map(|snapshot| Some((snapshot.cluster.clone()?, snapshot)))
+                .collect(),
             drilling,
         })
     }

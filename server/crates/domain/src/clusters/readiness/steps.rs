@@ -3,7 +3,7 @@
 use super::StepStatus::{Done, InProgress, NotApplicable, NotNeeded, Open, Unknown};
 use super::{ReadinessFacts, ReadinessStep, StepAction, StepCode, StepStatus, Storage, StoragePlace};
 use crate::Timestamp;
-use crate::backups::snapshots::{Schedule, SnapshotState};
+use crate::backups::snapshots::{BackupFacts, BackupHealth, Schedule, SnapshotState};
 use crate::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniNode, etcd_requires_login_for_lease_renewal};
 use crate::clusters::{Manager, MemberView, Scheme, capability, is_local_url};
 use crate::etcd::auth::AuthenticationParams;
@@ -107,12 +107,21 @@ impl ReadinessFacts<'_> {
         self.backups.schedules.iter().filter(|schedule| schedule.settings.enabled)
     }
 
-    /// An enabled schedule that writes to such a place, and its storage.
+    /// An enabled schedule that writes to such a place, and its storage. The bucket with the newest backup comes first.
     fn schedule_to(&self, place: StoragePlace) -> Option<(&Schedule, &Storage)> {
-        self.schedules().find_map(|schedule| {
+        let schedules = self.schedules().filter_map(|schedule| {
             let storage = self.storage.iter().find(|storage| storage.id == schedule.settings.vault)?;
             (storage.place == place).then_some((schedule, storage))
-        })
+        });
+        schedules.min_by_key(|(_, storage)| self.bucket_snapshot.is_none_or(|snapshot| snapshot.vault != storage.id))
+    }
+
+    /// Judges `schedule` by the buckets alone, because the cluster's backup status counts snapshots in any storage.
+    fn has_current_bucket_snapshot(&self, schedule: &Schedule) -> bool {
+        let Some(snapshot) = self.bucket_snapshot else { return false };
+        let schedules = vec![Schedule { at: snapshot.at, ..schedule.clone() }];
+        let in_bucket = BackupFacts { schedules, good: Some(snapshot.clone()), ..BackupFacts::default() };
+        BackupHealth::new(&in_bucket, self.run_after, self.now).overdue_since.is_none()
     }
 
     fn is_taking_snapshot(&self) -> bool {
@@ -220,7 +229,10 @@ fn backups(facts: &ReadinessFacts<'_>) -> Verdict {
         return if !storage.is_available {
             verdict(Open, format!("The backup storage {name} is unavailable."))
                 .by_hand(StepCode::Backups.manual_section())
-        } else if facts.has_snapshot_in_bucket && health.problem.is_empty() && health.overdue_since.is_none() {
+        } else if facts.has_current_bucket_snapshot(schedule)
+            && health.problem.is_empty()
+            && health.overdue_since.is_none()
+        {
             verdict(Done, format!("Scheduled snapshots go to {name}."))
         } else if is_due || facts.is_taking_snapshot() {
             verdict(InProgress, format!("The console is taking a snapshot for {name}."))

@@ -1,7 +1,7 @@
 use super::StepCode as S;
 use super::StepStatus::{Done, InProgress, NotApplicable, NotNeeded, Open, Unknown};
 use super::*;
-use crate::backups::snapshots::{Drill, NewSchedule, Retention, Schedule, Snapshot, SnapshotState};
+use crate::backups::snapshots::{Drill, Retention, Schedule, SnapshotState};
 use crate::clusters::applications::ClientKind;
 use crate::clusters::patroni::{PatroniNode, PatroniScope};
 use crate::clusters::{ClusterMemberRecord, Layout, Manager, Scheme};
@@ -11,8 +11,9 @@ use crate::operations::{OperationKind, OperationState};
 use crate::{ScheduleId, fixtures};
 use proptest::prelude::*;
 
-const NOW: Timestamp = Timestamp(1_000_000);
-const LATER: Timestamp = Timestamp(2_000_000);
+const DAY: i64 = 86_400_000;
+const NOW: Timestamp = Timestamp(10 * DAY);
+const LATER: Timestamp = Timestamp(11 * DAY);
 
 /// A cluster whose facts change as a user follows the list.
 #[derive(Clone, Debug)]
@@ -23,7 +24,7 @@ struct World {
     operation: Option<OperationSummary>,
     storage: Vec<Storage>,
     backups: BackupFacts,
-    has_snapshot_in_bucket: bool,
+    bucket_snapshot: Option<Snapshot>,
     is_drill_running: bool,
     channels: Vec<Channel>,
     applications: Vec<Application>,
@@ -57,6 +58,10 @@ fn schedule(storage: &Storage) -> Schedule {
         next_drill_at: None,
         drills_disabled: false,
     }
+}
+
+fn snapshot(storage: &Storage, at: Timestamp) -> Snapshot {
+    Snapshot { vault: storage.id.clone(), at, ..fixtures::snapshot() }
 }
 
 fn channel() -> Channel {
@@ -118,7 +123,7 @@ impl World {
             operation: None,
             backups: BackupFacts { schedules: vec![schedule(&local)], ..Default::default() },
             storage: vec![local],
-            has_snapshot_in_bucket: false,
+            bucket_snapshot: None,
             is_drill_running: false,
             channels: Vec::new(),
             applications: Vec::new(),
@@ -138,7 +143,8 @@ impl World {
             default_storage: self.storage.last().map(|storage| &storage.id),
             backups: &self.backups,
             backup_health: &BackupHealth::new(&self.backups, |_, _| None, NOW),
-            has_snapshot_in_bucket: self.has_snapshot_in_bucket,
+            bucket_snapshot: self.bucket_snapshot.as_ref(),
+            run_after: |_, at| Some(at.plus_millis(DAY)),
             is_drill_running: self.is_drill_running,
             channels: &self.channels,
             applications: &self.applications,
@@ -175,8 +181,8 @@ impl World {
             S::Backups => {
                 let bucket = storage(1, StoragePlace::Bucket);
                 self.backups.schedules[0].settings.vault = bucket.id.clone();
+                self.bucket_snapshot = Some(snapshot(&bucket, NOW));
                 self.storage.push(bucket);
-                self.has_snapshot_in_bucket = true;
             }
             S::RestoreTest => {
                 self.backups.schedules[0].next_drill_at = Some(LATER);
@@ -269,7 +275,7 @@ fn backups_need_a_schedule_to_a_bucket_and_a_snapshot_in_it() {
     assert_eq!(world.status(S::Backups), Open);
     world.backups.schedules[0].next_at = Some(NOW);
     assert_eq!(world.status(S::Backups), InProgress);
-    (world.backups.schedules[0].next_at, world.has_snapshot_in_bucket) = (Some(LATER), true);
+    (world.backups.schedules[0].next_at, world.bucket_snapshot) = (Some(LATER), Some(snapshot(&world.storage[1], NOW)));
     assert_eq!(world.status(S::Backups), Done);
 
     let failed = Snapshot { state: SnapshotState::Failed, problem: "access denied".into(), ..fixtures::snapshot() };
@@ -421,6 +427,23 @@ fn earlier_dismissal_counts_for_its_own_gap_until_the_step_is_needed_again() {
 
     world.settings.set_needed(S::Backups, true);
     assert_eq!([S::Backups, S::Compaction].map(|code| world.status(code)), [Open, NotNeeded]);
+}
+
+#[test]
+fn local_snapshots_do_not_hide_a_bucket_that_gets_none() {
+    let mut world = World::adopted().with(&[S::Backups]);
+    world.backups.schedules.push(schedule(&world.storage[0]));
+    world.backups.good = Some(snapshot(&world.storage[0], NOW));
+
+    world.bucket_snapshot = Some(snapshot(&world.storage[1], NOW.plus_millis(-DAY - 60_000)));
+    assert_eq!(world.status(S::Backups), Done);
+    world.bucket_snapshot = Some(snapshot(&world.storage[1], NOW.plus_millis(-2 * DAY)));
+    assert_eq!(world.step(S::Backups).detail, "The backup storage storage1 has no current snapshot.");
+
+    world.storage.push(storage(2, StoragePlace::Bucket));
+    world.backups.schedules.push(schedule(&world.storage[2]));
+    world.bucket_snapshot = Some(snapshot(&world.storage[2], NOW));
+    assert_eq!(world.step(S::Backups).detail, "Scheduled snapshots go to storage2.");
 }
 
 fn some_steps() -> impl Strategy<Value = Vec<StepCode>> {
