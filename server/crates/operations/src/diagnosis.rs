@@ -24,7 +24,7 @@ use futures::future::join_all;
 use probe::RepairFacts;
 pub(crate) use probe::opened_paths;
 use quorate_domain::MemberId;
-use quorate_domain::clusters::listeners::metrics_listener;
+use quorate_domain::clusters::listeners::{has_plain_listener, metrics_listener};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
 use quorate_domain::etcd::settings::default_compaction_mode;
 use quorate_domain::etcd::version::Version;
@@ -284,6 +284,7 @@ impl Planner {
             .ok()
             .map(|next| &next.settings));
         let metrics_listener = settings.and_then(metrics_listener).map(str::to_owned);
+        let has_plain_listener = settings.map(has_plain_listener);
         let is_yaml = inspection.next.as_ref().is_ok_and(|next| next.is_yaml);
         let tuning = settings.map(|settings| Tuning::of(settings, default_compaction_mode(is_yaml, cluster.version)));
 
@@ -311,6 +312,7 @@ impl Planner {
                 input,
                 metrics_listener,
                 tuning,
+                has_plain_listener,
                 clock_offset_millis: host.facts.clock_offset_millis,
                 ..MemberDiagnosis::default()
             },

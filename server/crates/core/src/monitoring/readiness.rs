@@ -8,6 +8,7 @@ use quorate_domain::clusters::applications::Application;
 use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::readiness::{Probed, Readiness, ReadinessFacts, StepStatus, readiness};
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
+use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
 use quorate_domain::monitoring::findings::FindingSettings;
 use quorate_domain::{ClusterId, Timestamp};
 use std::collections::HashMap;
@@ -81,7 +82,11 @@ impl Monitoring {
                 channels: &channels,
                 applications: applications.get(id).map(Vec::as_slice).unwrap_or_default(),
                 patroni: patroni.as_ref().map(|known| known.clusters.as_slice()),
-                probed: Probed { compacts: self.compacts(&view).or(probed.compacts), ..probed },
+                probed: Probed {
+                    compacts: self.compacts(&view).or(probed.compacts),
+                    listens_only_with_tls: self.listens_only_with_tls(&view).or(probed.listens_only_with_tls),
+                    ..probed
+                },
                 has_auto_reclaim: *has_auto_reclaim,
                 now: self.backups.now(),
             }))
@@ -102,16 +107,26 @@ impl Monitoring {
                 probes.get_mut(&cluster).filter(|(_, at)| *at < ended_at && ended_at <= self.now())
             {
                 probed.compacts = probed.compacts.filter(|compacts| *compacts);
+                probed.listens_only_with_tls = probed.listens_only_with_tls.filter(|is_closed| *is_closed);
                 probed.has_authentication = probed.has_authentication.filter(|is_enabled| *is_enabled);
             }
         }
         Ok(probes)
     }
 
-    /// Any member can become the leader, which alone compacts. `None` without a current diagnosis of all members.
+    /// Any member can become the leader, which alone compacts.
     fn compacts(&self, view: &ClusterView) -> Option<bool> {
+        self.holds_for_all_members(view, |member| Some(member.tuning?.compacts))
+    }
+
+    fn listens_only_with_tls(&self, view: &ClusterView) -> Option<bool> {
+        self.holds_for_all_members(view, |member| member.has_plain_listener.map(|is_plain| !is_plain))
+    }
+
+    /// `None` if the current diagnosis has no counterexample, but does not cover all members.
+    fn holds_for_all_members(&self, view: &ClusterView, test: fn(&MemberDiagnosis) -> Option<bool>) -> Option<bool> {
         let diagnosis = self.diagnoses().result(view)?;
-        let known: Vec<bool> = diagnosis.members.iter().filter_map(|member| Some(member.tuning?.compacts)).collect();
+        let known: Vec<bool> = diagnosis.members.iter().filter_map(test).collect();
         match known.contains(&false) {
             true => Some(false),
             false => (!known.is_empty() && known.len() == view.members.len()).then_some(true),
@@ -120,7 +135,7 @@ impl Monitoring {
 
     /// Needs a current diagnosis. A failed read keeps the previous result.
     pub(super) async fn probe_readiness(&self, record: &ClusterRecord, view: &ClusterView) {
-        let (at, compacts) = (self.now(), self.compacts(view));
+        let (at, compacts, only_tls) = (self.now(), self.compacts(view), self.listens_only_with_tls(view));
         let has_authentication = self.has_authentication(&record.id).await;
         let serves_kubernetes = self.serves_kubernetes(record).await;
         if let Some(is_kubernetes) = serves_kubernetes {
@@ -130,6 +145,7 @@ impl Monitoring {
         self.probes.send_modify(|probes| {
             let (probed, read_at) = probes.entry(record.id.clone()).or_insert((Probed::default(), at));
             probed.compacts = compacts.or(probed.compacts);
+            probed.listens_only_with_tls = only_tls.or(probed.listens_only_with_tls);
             probed.serves_kubernetes = serves_kubernetes.or(probed.serves_kubernetes);
             if has_authentication.is_some() {
                 (probed.has_authentication, *read_at) = (has_authentication, at);

@@ -55,6 +55,14 @@ fn preferred_listen_url<'s>(settings: &'s Settings, names: &[&str]) -> Option<&'
     urls.min_by_key(|url| is_loopback_url(url))
 }
 
+/// Whether a member with these settings accepts clients or peers from other hosts without TLS.
+pub fn has_plain_listener(settings: &Settings) -> bool {
+    let lists =
+        ["listen-client-urls", HTTP_URLS_SETTING, "listen-peer-urls"].into_iter().filter_map(|name| settings.get(name));
+    let mut urls = lists.flat_map(|list| list.split(',')).map(|url| url.trim().trim_end_matches('/'));
+    urls.any(|url| url.starts_with("http://") && !is_loopback_url(url))
+}
+
 fn is_loopback_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))
 }

@@ -291,6 +291,8 @@ pub struct Storage {
 pub struct Probed {
     /// Whether every member has auto-compaction.
     pub compacts: Option<bool>,
+    /// Whether no member listens for plain HTTP from other hosts.
+    pub listens_only_with_tls: Option<bool>,
     pub serves_kubernetes: Option<bool>,
     pub has_authentication: Option<bool>,
 }

@@ -238,6 +238,9 @@ pub struct MemberDiagnosis {
     pub metrics_listener: Option<String>,
     #[serde(skip)]
     pub tuning: Option<Tuning>,
+    /// Whether other hosts can connect without TLS; `None` if the settings are unknown.
+    #[serde(skip)]
+    pub has_plain_listener: Option<bool>,
     /// The input that led to `causes`.
     #[serde(skip)]
     pub input: Option<Box<MemberInput>>,

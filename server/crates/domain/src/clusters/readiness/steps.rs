@@ -395,11 +395,17 @@ fn applications(facts: &ReadinessFacts<'_>) -> Verdict {
 }
 
 fn tls(facts: &ReadinessFacts<'_>) -> Verdict {
-    if facts.has_tls() {
-        return verdict(Done, "Clients and peers use TLS.");
-    }
-
     let found = match facts.record.scheme {
+        Scheme::Https if facts.has_tls() => match facts.probed.listens_only_with_tls {
+            Some(true) => return verdict(Done, "Clients and peers use TLS."),
+            Some(false) => verdict(Open, "Some members advertise only HTTPS URLs, but also listen for plain HTTP."),
+            None => {
+                return verdict(
+                    Done,
+                    "The members advertise HTTPS URLs. The console has not inspected their listeners.",
+                );
+            }
+        },
         Scheme::Http => verdict(
             Open,
             "Traffic is not encrypted. The operation waits while you give each client its certificate and restart it.",

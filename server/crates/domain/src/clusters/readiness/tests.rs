@@ -3,6 +3,8 @@ use super::StepStatus::{Done, InProgress, NotApplicable, NotNeeded, Open, Unknow
 use super::*;
 use crate::backups::snapshots::{Drill, Retention, Schedule, SnapshotState};
 use crate::clusters::applications::ClientKind;
+use crate::clusters::config::Settings;
+use crate::clusters::listeners::has_plain_listener;
 use crate::clusters::patroni::{PatroniNode, PatroniScope};
 use crate::clusters::{ClusterMemberRecord, Layout, Manager, Scheme};
 use crate::keys::Key;
@@ -128,7 +130,12 @@ impl World {
             channels: Vec::new(),
             applications: Vec::new(),
             patroni: Some(patroni("3.0.2")),
-            probed: Probed { compacts: Some(false), serves_kubernetes: Some(false), has_authentication: Some(false) },
+            probed: Probed {
+                compacts: Some(false),
+                serves_kubernetes: Some(false),
+                has_authentication: Some(false),
+                ..Probed::default()
+            },
             has_auto_reclaim: false,
         }
     }
@@ -444,6 +451,25 @@ fn local_snapshots_do_not_hide_a_bucket_that_gets_none() {
     world.backups.schedules.push(schedule(&world.storage[2]));
     world.bucket_snapshot = Some(snapshot(&world.storage[2], NOW));
     assert_eq!(world.step(S::Backups).detail, "Scheduled snapshots go to storage2.");
+}
+
+#[test]
+fn tls_is_open_while_a_member_listens_for_plain_http_from_other_hosts() {
+    let mut world = World::adopted().with(&[S::Applications, S::Tls]);
+    assert!(world.step(S::Tls).detail.contains("has not inspected their listeners"));
+
+    for (name, urls, status) in [
+        ("listen-client-urls", "https://10.0.0.1:2379, http://0.0.0.0:2378", Open),
+        ("listen-client-http-urls", "http://10.0.0.1:2378", Open),
+        ("listen-peer-urls", "http://[::]:2380", Open),
+        ("listen-client-urls", "https://0.0.0.0:2379,http://127.0.0.1:2378,unix://etcd:0", Done),
+        ("listen-metrics-urls", "http://0.0.0.0:2381", Done),
+    ] {
+        let settings = Settings::from([(name.to_owned(), urls.to_owned())]);
+        world.probed.listens_only_with_tls = Some(!has_plain_listener(&settings));
+        let step = world.step(S::Tls);
+        assert_eq!((step.status, step.action.is_some()), (status, status == Open), "{name}: {urls}");
+    }
 }
 
 fn some_steps() -> impl Strategy<Value = Vec<StepCode>> {
