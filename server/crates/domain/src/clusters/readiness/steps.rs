@@ -18,6 +18,7 @@ use crate::operations::{OperationKind, OperationParams, OperationSummary};
 use crate::pki::ClusterPki;
 use crate::plural::pluralize;
 
+const AUTHENTICATION_UNKNOWN: &str = "The console has not read the state of authentication yet.";
 const PATRONI_UNKNOWN: &str = "The console has not read the keys in which Patroni registers its nodes.";
 const KUBERNETES_USES_CERTIFICATES: &str = "Kubernetes is the client, and its certificate gives it access.";
 
@@ -319,15 +320,17 @@ fn patch_release(facts: &ReadinessFacts<'_>) -> Verdict {
         return verdict(Done, format!("All members run etcd {oldest}, which is current as of {RELEASE_DATA_DATE}."));
     };
 
+    let outdated = facts.outdated_patroni().filter(|_| etcd_requires_login_for_lease_renewal(target));
+    if let (Some(version), None) = (outdated, facts.probed.has_authentication) {
+        let risk = format!("If it is on, Patroni {version} cannot log in to etcd {target}.");
+        return verdict(Unknown, AUTHENTICATION_UNKNOWN).and(Some(risk));
+    }
+
     let serious = oldest.known_issues().iter().filter(|issue| issue.severity > IssueSeverity::Note).count();
     let issues = (serious > 0).then(|| format!("It has {}.", pluralize(serious as u64, "serious known issue")));
-    let patroni = facts.outdated_patroni().filter(|_| etcd_requires_login_for_lease_renewal(target)).map(|version| {
-        match facts.probed.has_authentication {
-            Some(true) => format!("Patroni {version} cannot log in to etcd {target}."),
-            _ => format!(
-                "Patroni {version} works with etcd {target} until authentication is on. Upgrade it before then."
-            ),
-        }
+    let patroni = outdated.map(|version| match facts.probed.has_authentication {
+        Some(true) => format!("Patroni {version} cannot log in to etcd {target}."),
+        _ => format!("Patroni {version} works with etcd {target} until authentication is on. Upgrade it before then."),
     });
     let found = verdict(Open, format!("etcd {oldest} is older than {target}.")).and(issues).and(patroni);
     let params = OperationParams::UpgradeCluster(UpgradeParams::new(facts.view.id.clone(), target));
@@ -445,7 +448,7 @@ fn authentication(facts: &ReadinessFacts<'_>) -> Verdict {
     match facts.probed.has_authentication {
         Some(true) => verdict(Done, "Clients must log in."),
         _ if facts.has_only_kubernetes_clients() => verdict(NotApplicable, KUBERNETES_USES_CERTIFICATES),
-        None => verdict(Unknown, "The console has not read the state of authentication yet."),
+        None => verdict(Unknown, AUTHENTICATION_UNKNOWN),
         Some(false) => {
             let params = OperationParams::SetAuthentication(AuthenticationParams {
                 cluster: facts.view.id.clone(),

@@ -472,6 +472,15 @@ fn tls_is_open_while_a_member_listens_for_plain_http_from_other_hosts() {
     }
 }
 
+#[test]
+fn upgrade_is_not_offered_to_an_outdated_patroni_while_authentication_is_unknown() {
+    let mut world = World::adopted();
+    world.probed.has_authentication = None;
+    let step = world.step(S::PatchRelease);
+    assert_eq!((step.status, step.action), (Unknown, None));
+    assert!(world.with(&[S::ClientVersions]).step(S::PatchRelease).action.is_some());
+}
+
 fn some_steps() -> impl Strategy<Value = Vec<StepCode>> {
     proptest::sample::subsequence(S::ALL.to_vec(), 0..=S::ALL.len())
 }
