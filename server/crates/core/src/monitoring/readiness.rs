@@ -8,16 +8,32 @@ use quorate_domain::clusters::applications::Application;
 use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::readiness::{Probed, Readiness, ReadinessFacts, StepStatus, readiness};
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
+use quorate_domain::etcd::auth::EtcdAuth;
 use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
 use quorate_domain::monitoring::findings::FindingSettings;
 use quorate_domain::{ClusterId, Timestamp};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The results of each cluster's last full inspection, and when it read the state of authentication.
-pub(super) type Probes = HashMap<ClusterId, (Probed, Timestamp)>;
+/// The results of a cluster's last full inspection.
+#[derive(Clone)]
+pub(super) struct Probe {
+    probed: Probed,
+    /// When the inspection read the state of authentication.
+    at: Timestamp,
+    users: Option<(Arc<EtcdAuth>, Timestamp)>,
+}
+
+impl Probe {
+    fn new(at: Timestamp) -> Self {
+        Self { probed: Probed::default(), at, users: None }
+    }
+}
+
+pub(super) type Probes = HashMap<ClusterId, Probe>;
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {
@@ -66,7 +82,8 @@ impl Monitoring {
             let id = &record.id;
             let (view, patroni) = (self.clusters.latest_view(id).ok()?, self.clusters.known_patroni(id));
             let ((facts, health), (has_auto_reclaim, default_storage)) = (backups.get(id)?, stored.get(id)?);
-            let probed = probes.get(id).map(|(probed, _)| *probed).unwrap_or_default();
+            let probed = probes.get(id).map(|probe| probe.probed).unwrap_or_default();
+            let users = probes.get(id).and_then(|probe| probe.users.as_ref());
             Some(readiness(&ReadinessFacts {
                 view: &view,
                 record,
@@ -81,6 +98,7 @@ impl Monitoring {
                 is_drill_running: drilling.contains(id),
                 channels: &channels,
                 applications: applications.get(id).map(Vec::as_slice).unwrap_or_default(),
+                etcd_users: users.map(|(auth, at)| (&**auth, *at)),
                 patroni: patroni.as_ref().map(|known| known.clusters.as_slice()),
                 probed: Probed {
                     compacts: self.compacts(&view).or(probed.compacts),
@@ -98,13 +116,13 @@ impl Monitoring {
     async fn current_probes(&self, records: &[ClusterRecord]) -> Result<Probes, CoreError> {
         let mut probes: Probes = {
             let all = self.probes.borrow();
-            records.iter().filter_map(|record| Some((record.id.clone(), *all.get(&record.id)?))).collect()
+            records.iter().filter_map(|record| Some((record.id.clone(), all.get(&record.id)?.clone()))).collect()
         };
-        let Some(oldest) = probes.values().map(|(_, at)| *at).min() else { return Ok(probes) };
+        let Some(oldest) = probes.values().map(|probe| probe.at).min() else { return Ok(probes) };
 
         for (cluster, ended_at) in self.store.operation_end_times_after(oldest).await? {
-            if let Some((probed, _)) =
-                probes.get_mut(&cluster).filter(|(_, at)| *at < ended_at && ended_at <= self.now())
+            if let Some(Probe { probed, .. }) =
+                probes.get_mut(&cluster).filter(|probe| probe.at < ended_at && ended_at <= self.now())
             {
                 probed.compacts = probed.compacts.filter(|compacts| *compacts);
                 probed.listens_only_with_tls = probed.listens_only_with_tls.filter(|is_closed| *is_closed);
@@ -137,13 +155,19 @@ impl Monitoring {
     pub(super) async fn probe_readiness(&self, record: &ClusterRecord, view: &ClusterView) {
         let (at, compacts, only_tls) = (self.now(), self.compacts(view), self.listens_only_with_tls(view));
         let has_authentication = self.has_authentication(&record.id).await;
+        // With authentication, no step depends on who the users are.
+        if has_authentication == Some(false)
+            && let Some(auth) = self.etcd_users(&record.id).await
+        {
+            self.record_etcd_auth(&record.id, auth, at);
+        }
         let serves_kubernetes = self.serves_kubernetes(record).await;
         if let Some(is_kubernetes) = serves_kubernetes {
             self.record_compaction(record, is_kubernetes);
         }
 
         self.probes.send_modify(|probes| {
-            let (probed, read_at) = probes.entry(record.id.clone()).or_insert((Probed::default(), at));
+            let Probe { probed, at: read_at, .. } = probes.entry(record.id.clone()).or_insert_with(|| Probe::new(at));
             probed.compacts = compacts.or(probed.compacts);
             probed.listens_only_with_tls = only_tls.or(probed.listens_only_with_tls);
             probed.serves_kubernetes = serves_kubernetes.or(probed.serves_kubernetes);
@@ -151,6 +175,20 @@ impl Monitoring {
                 (probed.has_authentication, *read_at) = (has_authentication, at);
             }
         });
+    }
+
+    /// Makes the lists agree with users and roles whose reading began at `at`.
+    pub(crate) fn record_etcd_auth(&self, cluster: &ClusterId, auth: EtcdAuth, at: Timestamp) {
+        self.probes.send_modify(|probes| {
+            let probe = probes.entry(cluster.clone()).or_insert_with(|| Probe::new(at));
+            probe.probed.has_authentication = Some(auth.enabled);
+            probe.users = Some((Arc::new(auth), at));
+        });
+    }
+
+    async fn etcd_users(&self, cluster: &ClusterId) -> Option<EtcdAuth> {
+        let client = self.keys.key_client(cluster).await.ok()?.member().clone();
+        tokio::time::timeout(READ_TIMEOUT, client.auth_state()).await.ok()?.ok()
     }
 
     async fn has_authentication(&self, cluster: &ClusterId) -> Option<bool> {

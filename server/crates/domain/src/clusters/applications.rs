@@ -136,8 +136,8 @@ fn check_name_is_free(name: &str, auth: &EtcdAuth, is_retry: bool) -> Result<(),
         (None, None) => return Ok(()),
     };
     Err(format!(
-        "The etcd {existing} {name} already exists. Choose another name. If you lost an application's download, select \
-         New download on the Security tab"
+        "The etcd {existing} {name} already exists. Choose another name, or delete its user and role on the Security \
+         tab. If that tab lists an application {name}, New download replaces a lost download"
     ))
 }
 

@@ -8,6 +8,7 @@ use super::applications::Application;
 use super::patroni::PatroniCluster;
 use super::{ClusterRecord, ClusterView, HealthLevel};
 use crate::backups::snapshots::{BackupFacts, BackupHealth, NewSchedule, Snapshot};
+use crate::etcd::auth::EtcdAuth;
 use crate::ids::ChannelId;
 use crate::monitoring::findings::{Finding, FindingCode, FindingSettings, Severity};
 use crate::notifications::Channel;
@@ -79,7 +80,7 @@ impl StepCode {
             Self::Alerts => ("alerts", "Alerts", "alerts#channels"),
             Self::PatchRelease => ("patch_release", "Current patch release", "upgrades"),
             Self::Compaction => ("compaction", "Compaction", "maintenance#compact"),
-            Self::Applications => ("applications", "Application users", "etcd-users#users-and-roles"),
+            Self::Applications => ("applications", "Application users", "etcd-users#add-an-application"),
             Self::Tls => ("tls", "TLS", "tls#enable-tls"),
             Self::ClientVersions => ("client_versions", "Client versions", "patroni#restart-patroni"),
             Self::Authentication => ("authentication", "Authentication", "etcd-users#enable-authentication"),
@@ -318,6 +319,8 @@ pub struct ReadinessFacts<'a> {
     pub is_drill_running: bool,
     pub channels: &'a [Channel],
     pub applications: &'a [Application],
+    /// etcd's users and roles, and when they were read.
+    pub etcd_users: Option<(&'a EtcdAuth, Timestamp)>,
     /// `None` if the keys were never read.
     pub patroni: Option<&'a [PatroniCluster]>,
     pub probed: Probed,

@@ -4,9 +4,10 @@ use super::StepStatus::{Done, InProgress, NotApplicable, NotNeeded, Open, Unknow
 use super::{ReadinessFacts, ReadinessStep, StepAction, StepCode, StepStatus, Storage, StoragePlace};
 use crate::Timestamp;
 use crate::backups::snapshots::{BackupFacts, BackupHealth, Schedule, SnapshotState};
+use crate::clusters::applications::Application;
 use crate::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniNode, etcd_requires_login_for_lease_renewal};
 use crate::clusters::{Manager, MemberView, Scheme, capability, is_local_url};
-use crate::etcd::auth::AuthenticationParams;
+use crate::etcd::auth::{AuthenticationParams, CONSOLE_USER, ROOT};
 use crate::etcd::version::{IssueSeverity, RELEASE_DATA_DATE, Version};
 use crate::keys::Key;
 use crate::monitoring::findings::FindingCode;
@@ -21,6 +22,8 @@ use crate::plural::pluralize;
 const AUTHENTICATION_UNKNOWN: &str = "The console has not read the state of authentication yet.";
 const PATRONI_UNKNOWN: &str = "The console has not read the keys in which Patroni registers its nodes.";
 const KUBERNETES_USES_CERTIFICATES: &str = "Kubernetes is the client, and its certificate gives it access.";
+/// An application is dated before etcd has its user.
+const USER_CREATION_MILLIS: i64 = 60_000;
 
 struct Verdict {
     status: StepStatus,
@@ -179,6 +182,33 @@ impl ReadinessFacts<'_> {
     /// kubeadm and the distributions set etcd up without users.
     fn has_only_kubernetes_clients(&self) -> bool {
         self.serves_kubernetes() && self.has_tls() && self.nodes().next().is_none() && self.applications.is_empty()
+    }
+
+    /// The applications, without those whose user was deleted outside the console.
+    fn current_applications(&self) -> Vec<&Application> {
+        let exists = |application: &&Application| {
+            self.etcd_users.is_none_or(|(auth, read_at)| {
+                auth.user(&application.name).is_some()
+                    || read_at <= application.issued_at.plus_millis(USER_CREATION_MILLIS)
+            })
+        };
+        self.applications.iter().filter(exists).collect()
+    }
+
+    /// The users with a role that belong to neither etcd, the console nor an application.
+    fn other_users(&self) -> Vec<&str> {
+        let Some((auth, _)) = self.etcd_users else { return Vec::new() };
+        let is_other = |name: &&str| {
+            ![ROOT, CONSOLE_USER].contains(name)
+                && auth.console_user.as_deref() != Some(*name)
+                && self.applications.iter().all(|application| application.name != *name)
+        };
+        auth.users
+            .iter()
+            .filter(|user| !user.roles.is_empty())
+            .map(|user| user.name.as_str())
+            .filter(is_other)
+            .collect()
     }
 
     /// What else the clients' one restart must include.
@@ -363,24 +393,40 @@ fn compaction(facts: &ReadinessFacts<'_>) -> Verdict {
 }
 
 fn applications(facts: &ReadinessFacts<'_>) -> Verdict {
+    let (current, others) = (facts.current_applications(), facts.other_users());
+    let needs_tls = !facts.has_tls() && !facts.is_waived(StepCode::Tls);
+    let is_before_tls = needs_tls && facts.record.scheme == Scheme::Http;
+    let plain = current.iter().filter(|application| !application.tls).count();
+    if is_before_tls && plain > 0 {
+        let count = pluralize(plain as u64, "application");
+        return verdict(Open, format!("Found {count} whose download has no certificate, and will not work with TLS."))
+            .and(Some("On the Security tab, select New download and Use TLS. The earlier password ends at once."))
+            .by_hand(StepCode::Applications.manual_section());
+    }
     if facts.probed.has_authentication == Some(true) {
-        return verdict(Done, "Authentication is on, so every client has a user.");
+        return verdict(Done, "Authentication is on, so only clients with a user have access.");
     }
     if facts.has_only_kubernetes_clients() {
         return verdict(NotApplicable, KUBERNETES_USES_CERTIFICATES);
     }
 
-    let has_user = |prefix: &str| facts.applications.iter().any(|application| application.covers(&Key::raw(prefix)));
-    let missing = facts.patroni.into_iter().flatten().filter(|cluster| !has_user(&cluster.scope.prefix())).count();
-    if missing == 0 && !facts.applications.is_empty() {
-        let count = pluralize(facts.applications.len() as u64, "application");
+    let has_user = |prefix: &Key| {
+        let writers = facts.etcd_users.map(|(auth, _)| auth.writers(prefix)).unwrap_or_default();
+        current.iter().any(|application| application.covers(prefix)) || writers.iter().any(|name| others.contains(name))
+    };
+    let prefixes = facts.patroni.into_iter().flatten().map(|cluster| Key::raw(cluster.scope.prefix().as_str()));
+    let (missing, users) = (prefixes.filter(|prefix| !has_user(prefix)).count(), current.len() + others.len());
+    if missing == 0 && users > 0 {
+        let certificates = (is_before_tls && !others.is_empty()).then_some(
+            "For TLS, a user that was not added as an application needs a certificate from the Security tab.",
+        );
         return match facts.patroni {
-            Some(_) => verdict(Done, format!("The console has issued a user to {count}.")),
+            Some(_) => verdict(Done, format!("etcd has {} for applications.", pluralize(users as u64, "user")))
+                .and(certificates),
             None => verdict(Unknown, PATRONI_UNKNOWN).with(StepAction::AddApplication),
         };
     }
 
-    let needs_tls = !facts.has_tls() && !facts.is_waived(StepCode::Tls);
     if !needs_tls && !facts.wants_authentication() {
         return verdict(NotApplicable, "Users have no effect without authentication.");
     }

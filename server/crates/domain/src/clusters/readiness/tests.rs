@@ -7,6 +7,7 @@ use crate::clusters::config::Settings;
 use crate::clusters::listeners::has_plain_listener;
 use crate::clusters::patroni::{PatroniNode, PatroniScope};
 use crate::clusters::{ClusterMemberRecord, Layout, Manager, Scheme};
+use crate::etcd::auth::{EtcdRole, EtcdUser};
 use crate::keys::Key;
 use crate::notifications::{ChannelKind, ChannelSettings};
 use crate::operations::{OperationKind, OperationState};
@@ -30,6 +31,7 @@ struct World {
     is_drill_running: bool,
     channels: Vec<Channel>,
     applications: Vec<Application>,
+    etcd_users: Option<(EtcdAuth, Timestamp)>,
     patroni: Option<Vec<PatroniCluster>>,
     probed: Probed,
     has_auto_reclaim: bool,
@@ -129,6 +131,7 @@ impl World {
             is_drill_running: false,
             channels: Vec::new(),
             applications: Vec::new(),
+            etcd_users: None,
             patroni: Some(patroni("3.0.2")),
             probed: Probed {
                 compacts: Some(false),
@@ -155,6 +158,7 @@ impl World {
             is_drill_running: self.is_drill_running,
             channels: &self.channels,
             applications: &self.applications,
+            etcd_users: self.etcd_users.as_ref().map(|(auth, at)| (auth, *at)),
             patroni: self.patroni.as_deref(),
             probed: self.probed,
             has_auto_reclaim: self.has_auto_reclaim,
@@ -479,6 +483,43 @@ fn upgrade_is_not_offered_to_an_outdated_patroni_while_authentication_is_unknown
     let step = world.step(S::PatchRelease);
     assert_eq!((step.status, step.action), (Unknown, None));
     assert!(world.with(&[S::ClientVersions]).step(S::PatchRelease).action.is_some());
+}
+
+#[test]
+fn download_without_tls_holds_tls_back_unless_tls_is_not_needed() {
+    for done in [&[][..], &[S::Authentication][..]] {
+        let mut world = World::adopted().with(done);
+        world.applications = vec![Application { tls: false, ..application("/service/pg/") }];
+        assert!(world.step(S::Applications).detail.contains("1 application whose download has no certificate"));
+        assert_eq!((world.status(S::Applications), world.step(S::Tls).action), (Open, None));
+
+        world.settings.set_needed(S::Tls, false);
+        assert_eq!(world.status(S::Applications), Done);
+    }
+}
+
+#[test]
+fn user_that_was_created_by_hand_counts_for_the_keys_of_its_role() {
+    let status = |name: &str, prefix: &str| {
+        let auth = EtcdAuth {
+            users: vec![EtcdUser { name: name.into(), roles: vec!["role".into()] }],
+            roles: vec![EtcdRole { name: "role".into(), permissions: application(prefix).permissions() }],
+            ..EtcdAuth::default()
+        };
+        World { etcd_users: Some((auth, NOW)), ..World::adopted() }.status(S::Applications)
+    };
+    assert_eq!([status("pg", "/service/pg/"), status("pg", "/billing/")], [Done, Open]);
+    assert_eq!([status("root", "/service/"), status("quorate", "/service/")], [Open, Open]);
+}
+
+#[test]
+fn application_whose_user_is_gone_does_not_count_unless_it_is_newer_than_the_reading() {
+    let mut world = World::adopted().with(&[S::Applications, S::Tls, S::ClientVersions]);
+    world.etcd_users = Some((EtcdAuth::default(), NOW));
+    assert_eq!(world.status(S::Applications), Done);
+
+    world.applications[0].issued_at = NOW.plus_millis(-DAY);
+    assert_eq!((world.status(S::Applications), world.step(S::Authentication).action), (Open, None));
 }
 
 fn some_steps() -> impl Strategy<Value = Vec<StepCode>> {
