@@ -3,7 +3,7 @@
 use crate::support::{Api, App, assert_contains_all};
 use quorate_domain::Role;
 use quorate_testkit::etcd::EtcdCluster;
-use quorate_testkit::json::ValueExt;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, SECRET_ACCESS_KEY, Server};
 use quorate_testkit::until::until;
 use reqwest::StatusCode;
@@ -62,4 +62,20 @@ async fn backup_and_restore_steps_complete_with_one_call_each_and_authentication
     app.clock.advance(1000);
     api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
     wait_for_status(&api, &id, "authentication", "done").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn report_judges_the_steps_by_the_users_that_it_has_just_read() {
+    let (app, etcd) = tokio::join!(App::with_users(), EtcdCluster::start(1));
+    let api = app.api_as(Role::Admin, true).await;
+    let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
+    wait_for_status(&api, &id, "authentication", "open").await;
+    wait_for_status(&api, &id, "client_versions", "not_applicable").await;
+
+    let role = json!({"permissions": [{"key": "/invoices/", "access": "readwrite"}]});
+    api.try_put(&format!("/clusters/{id}/etcd-roles/clerks"), role).await.assert_success();
+    api.try_put(&format!("/clusters/{id}/etcd-users/billing"), json!({"roles": ["clerks"]})).await.assert_success();
+
+    let report = api.get("/report").await;
+    assert_eq!(report["clusters"][0]["readiness"]["steps"].find_by("code", "applications")["status"], "done");
 }

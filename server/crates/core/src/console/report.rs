@@ -120,23 +120,28 @@ impl Console {
         }
 
         let mut statuses = self.add_console_backups(&mut report, actor).await?;
+        let (certificate_reads, user_reads) = (MemberReads::new(), MemberReads::new());
+        let mut reads = Vec::new();
+        for view in &views {
+            let users = async {
+                let admin = permit(actor, Some(&view.id))?;
+                let at = self.now();
+                let auth = user_reads.read(view, self.keys.etcd_auth(&admin)).await;
+                auth.inspect(|auth| self.monitoring.record_etcd_auth(&view.id, auth.clone(), at))
+            };
+            reads.push(futures::future::join(self.served_certificates(actor, view, &certificate_reads), users));
+        }
+
+        let results = join_all(reads).await;
+
+        // The lists come after the users, so that both agree on authentication.
         let lists = match report.cluster {
             Some(_) => vec![self.monitoring.readiness(viewer).await?],
             None => self.monitoring.all_readiness(viewer).await?,
         };
         let mut lists: HashMap<_, _> = lists.into_iter().map(|list| (list.cluster.clone(), list)).collect();
 
-        let (certificate_reads, user_reads) = (MemberReads::new(), MemberReads::new());
-        let mut reads = Vec::new();
-        for view in &views {
-            let users = async {
-                let admin = permit(actor, Some(&view.id))?;
-                user_reads.read(view, self.keys.etcd_auth(&admin)).await
-            };
-            reads.push(futures::future::join(self.served_certificates(actor, view, &certificate_reads), users));
-        }
-
-        for (view, (served, etcd_auth)) in views.iter().zip(join_all(reads).await) {
+        for (view, (served, etcd_auth)) in views.iter().zip(results) {
             let (name, mut entry) = (Some(view.name.as_str()), ClusterReport::new(view));
             entry.readiness = lists.remove(&view.id);
             entry.versions.extend(self.patroni_versions(&view.id));
