@@ -193,8 +193,8 @@ impl Monitoring {
 
     async fn has_authentication(&self, cluster: &ClusterId) -> Option<bool> {
         let client = self.keys.key_client(cluster).await.ok()?.member().clone();
-        match client.auth_status(READ_TIMEOUT).await {
-            Ok((is_enabled, _)) => Some(is_enabled),
+        match tokio::time::timeout(READ_TIMEOUT, client.auth_enabled()).await.ok()? {
+            Ok(is_enabled) => Some(is_enabled),
             // etcd refuses a user without the role root only while authentication is enabled.
             Err(error) => error.is_auth_error().then_some(true),
         }
