@@ -263,6 +263,8 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
     await expect(nodeRow(primary)).toContainText(/Leader.*running.*4\.1\.5/);
     await expect(nodeRow(replica)).toContainText(/Replica.*streaming.*4\.1\.5/);
     await expect(region("Patroni")).toContainText("Replica available");
+    const [scopes, nodes] = await region("Patroni").getByRole("table").evaluateAll((tables) => tables.map((table) => table.getBoundingClientRect().toJSON()));
+    expect(nodes.top, "the tables do not overlap").toBeGreaterThanOrEqual(scopes.bottom);
     await user.look("ready");
 
     await patroni.assertLeaderLockIsRenewed();

@@ -74,8 +74,10 @@ pub(super) fn accept_button(id: OperationId, task: RequestTask, refetch: Callbac
     });
     let refusal = task.field_error(ACCEPT);
     let button = move || {
-        view! { <div class="form-actions"><Button label=PLAIN_HTTP_CLIENTS.label busy=task.busy on_press=accept/></div> }
-            .boxed()
+        view! {
+            <div class="form-actions run-choices"><Button label=PLAIN_HTTP_CLIENTS.label busy=task.busy on_press=accept/></div>
+        }
+        .boxed()
     };
     view! { {move || refusal.with(Option::is_some).then(button)} }.into_any()
 }
