@@ -152,6 +152,7 @@ impl Console {
             let stored = self.add_stored_certificates(actor, &mut entry).await;
             if let Some(served) = keep(&mut report, &[Section::Certificates], name, stored.and(served)) {
                 entry.certificates = served;
+                entry.certificates.sort_by_key(|status| (status.member.is_empty(), status.member.clone()));
             }
             report.clusters.push(entry);
         }
