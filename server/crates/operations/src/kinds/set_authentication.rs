@@ -149,14 +149,14 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
     let client_checks = clients.checks(auth, context.version(), uses_tls).into_iter();
     plan.checks.extend(client_checks.map(|check| BROKEN_CLIENTS.apply(check, params.ignore_client_checks)));
     plan.warnings.push(Warning::Declared(
-        "Every client without credentials loses access as soon as authentication is enabled. Create a user for each \
-         client and add it to the client's configuration first."
+        "Every client without credentials loses access as soon as authentication is enabled. Give each client a \
+         user first. A download from Add application has the login."
             .into(),
     ));
     if uses_tls {
         plan.warnings.push(Warning::Risk(format!(
             "etcd's JSON gateway{} then refuses every client certificate that has a Common Name, \
-             even with a password. Give its clients a certificate without one first.",
+             even with a password. Its clients need a certificate without one, as Add application issues for them.",
             if clients.patroni.is_empty() { "" } else { ", which Patroni uses," }
         )));
     } else {

@@ -264,7 +264,7 @@ fn backups(facts: &ReadinessFacts<'_>) -> Verdict {
             && health.problem.is_empty()
             && health.overdue_since.is_none()
         {
-            verdict(Done, format!("Scheduled snapshots go to {name}."))
+            verdict(Done, format!("Scheduled snapshots go to the storage {name}."))
         } else if is_due || facts.is_taking_snapshot() {
             verdict(InProgress, format!("The console is taking a snapshot for {name}."))
         } else if health.problem.is_empty() {
@@ -313,7 +313,7 @@ fn restore_test(facts: &ReadinessFacts<'_>) -> Verdict {
         }
         Some(at) => format!("The last restore drill was on {}. Run one now, and then every week.", date(at)),
         None if health.drill_problem.is_empty() => {
-            "Restore a snapshot into a temporary etcd, now and then every week. The cluster is not affected.".to_owned()
+            "Restore a snapshot into a temporary etcd now, and once a week. The cluster is not affected.".to_owned()
         }
         None => format!("The latest restore drill failed: {}.", health.drill_problem.trim_end_matches('.')),
     };
@@ -360,7 +360,7 @@ fn patch_release(facts: &ReadinessFacts<'_>) -> Verdict {
     let issues = (serious > 0).then(|| format!("It has {}.", pluralize(serious as u64, "serious known issue")));
     let patroni = outdated.map(|version| match facts.probed.has_authentication {
         Some(true) => format!("Patroni {version} cannot log in to etcd {target}."),
-        _ => format!("Patroni {version} works with etcd {target} until authentication is on. Upgrade it before then."),
+        _ => format!("Patroni {version} works with etcd {target} only without authentication. Upgrade Patroni later."),
     });
     let found = verdict(Open, format!("etcd {oldest} is older than {target}.")).and(issues).and(patroni);
     let params = OperationParams::UpgradeCluster(UpgradeParams::new(facts.view.id.clone(), target));

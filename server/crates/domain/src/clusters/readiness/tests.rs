@@ -454,7 +454,7 @@ fn local_snapshots_do_not_hide_a_bucket_that_gets_none() {
     world.storage.push(storage(2, StoragePlace::Bucket));
     world.backups.schedules.push(schedule(&world.storage[2]));
     world.bucket_snapshot = Some(snapshot(&world.storage[2], NOW));
-    assert_eq!(world.step(S::Backups).detail, "Scheduled snapshots go to storage2.");
+    assert_eq!(world.step(S::Backups).detail, "Scheduled snapshots go to the storage storage2.");
 }
 
 #[test]

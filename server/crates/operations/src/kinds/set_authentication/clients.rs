@@ -97,7 +97,7 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
         format!("Users with access to {prefix}: {}", users.join(", "))
     };
     let advice =
-        format!("{user_advice}. Set username and password in the etcd3 section of every node and reload Patroni first");
+        format!("{user_advice}. Every node needs the login in its etcd3 section. Reload Patroni if you add it now");
     Check::new("patroni_login", scope.name(), verdict, message, advice)
 }
 
