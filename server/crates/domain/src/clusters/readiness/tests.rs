@@ -247,7 +247,7 @@ fn with_authentication_the_upgrade_follows_that_of_patroni() {
 #[test]
 fn early_steps_announce_the_patroni_upgrade_unless_authentication_is_not_needed() {
     let mut world = World::adopted();
-    assert!(world.step(S::PatchRelease).detail.contains("Patroni 3.0.2 works with etcd 3.5.36 until authentication"));
+    assert!(world.step(S::PatchRelease).detail.contains("works with etcd 3.5.36 only without authentication"));
     for code in [S::Applications, S::Tls] {
         assert!(world.step(code).detail.contains("in the same restart, because Patroni 3.0.2"), "{code:?}");
     }
