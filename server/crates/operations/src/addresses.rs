@@ -3,6 +3,14 @@
 use quorate_domain::clusters::is_local_url;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::{is_loopback, split_url};
+use std::collections::BTreeSet;
+
+/// The host names and addresses of `hosts`, in lowercase.
+pub(crate) fn known_addresses(hosts: &[HostSummary]) -> BTreeSet<String> {
+    let facts = hosts.iter().filter_map(|host| host.facts.as_ref());
+    let reported = facts.flat_map(|facts| facts.addresses.iter().chain([&facts.hostname]));
+    reported.chain(hosts.iter().map(|host| &host.address)).map(|address| address.to_ascii_lowercase()).collect()
+}
 
 pub(crate) fn is_loopback_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))

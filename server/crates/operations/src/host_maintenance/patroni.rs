@@ -1,10 +1,10 @@
 //! Finds the Patroni nodes on the hosts that will go down, and checks them.
 
 use super::survey::{HostedNode, Survey};
+use crate::addresses::known_addresses;
 use crate::context::Planner;
 use crate::effect::ClusterTarget;
 use crate::error::PlanError;
-use crate::patroni::hosts::known_addresses;
 use futures::future::join_all;
 use quorate_domain::clusters::patroni::placement::{HostLookup, Placement};
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope, reboot};

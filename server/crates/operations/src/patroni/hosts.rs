@@ -1,5 +1,6 @@
 //! Collects the evidence that places Patroni's nodes on hosts.
 
+use crate::addresses::known_addresses;
 use crate::context::Planner;
 use crate::effect::ClusterTarget;
 use crate::error::{CallError, PlanError};
@@ -85,11 +86,4 @@ fn collect_replies(reads: Vec<BoxFuture<'_, Option<Reply>>>) -> BoxFuture<'_, Ve
 fn dns_names(nodes: &[PatroniNode]) -> Vec<&str> {
     let addresses: BTreeSet<&str> = nodes.iter().flat_map(|node| &node.addresses).map(String::as_str).collect();
     addresses.into_iter().filter(|address| address.parse::<IpAddr>().is_err()).collect()
-}
-
-/// The host names and addresses of `hosts`, in lowercase.
-pub(crate) fn known_addresses(hosts: &[HostSummary]) -> BTreeSet<String> {
-    let facts = hosts.iter().filter_map(|host| host.facts.as_ref());
-    let reported = facts.flat_map(|facts| facts.addresses.iter().chain([&facts.hostname]));
-    reported.chain(hosts.iter().map(|host| &host.address)).map(|address| address.to_ascii_lowercase()).collect()
 }

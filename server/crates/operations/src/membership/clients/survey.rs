@@ -2,10 +2,10 @@
 //! neither.
 
 use super::{OWN_PROGRAMS, Socket, read_sockets};
+use crate::addresses::known_addresses;
 use crate::context::Planner;
 use crate::error::CallError;
 use crate::membership::{ClusterMember, PlanningContext};
-use crate::patroni::hosts::known_addresses;
 use futures::future::join_all;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
