@@ -99,7 +99,8 @@ impl Download<'_> {
 
     pub fn instructions(&self) -> Vec<String> {
         let (cluster, directory) = (self.cluster_name, self.directory());
-        let mut paragraphs = vec![if self.application.tls && !self.serves_tls {
+        let awaits_tls = self.application.tls && !self.serves_tls;
+        let mut paragraphs = vec![if awaits_tls {
             format!(
                 "Do not switch the application yet: {cluster} does not serve HTTPS. Run Enable TLS, and install this \
                  configuration while that operation waits at Close plain HTTP. The application then restarts only once."
@@ -118,10 +119,11 @@ impl Download<'_> {
             ));
         }
         paragraphs.push(if self.is_patroni() {
+            let when = if awaits_tls { "When plain HTTP is closed," } else { "Then" };
             format!(
                 "First run \"patronictl pause --wait\", because a restart of Patroni otherwise stops PostgreSQL. On each \
                  node, unpack the archive, replace the etcd3 section of Patroni's configuration with \
-                 {directory}/{PATRONI_FILE}, upgrade Patroni if it is outdated, and restart it. Then run \
+                 {directory}/{PATRONI_FILE}, upgrade Patroni if it is outdated, and restart it. {when} run \
                  \"patronictl resume --wait\"."
             )
         } else {
