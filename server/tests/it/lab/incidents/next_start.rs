@@ -193,7 +193,7 @@ async fn soak_sandboxed_units_get_neither_a_false_alarm_nor_a_free_pass() {
         assert_eq!(cluster.restart_checks().await, "", "{sandbox}");
 
         cluster.shell("echo ETCD_LOG_LEVEL=verbose >>$conf").await;
-        assert_mentions(&cluster.restart_checks().await, &["\"fail\"", "verbose"]);
+        assert_mentions(&cluster.restart_checks().await, &["\"fail\"", "unrecognized level", "log-level"]);
 
         cluster.shell("sed -i '$d' $conf; systemctl stop etcd").await;
         let member = cluster.first_member_diagnosis().await;
