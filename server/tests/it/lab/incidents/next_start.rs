@@ -239,7 +239,10 @@ async fn soak_upgrade_stops_no_member_if_the_new_release_rejects_a_setting() {
     let app = &cluster.env.app;
     let operation = app.start_operation("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
     let detail = app.wait_and_assert_state(&operation, "stuck").await;
-    assert_mentions(&text(&detail["summary"]["reason"]), &["many", "max-learners is set in /etc/etcd/etcd.conf"]);
+    assert_mentions(
+        &text(&detail["summary"]["reason"]),
+        &["for ETCD_MAX_LEARNERS", "max-learners is set in /etc/etcd/etcd.conf"],
+    );
     app.roll_back(&operation).await;
     assert_eq!(pids().await, before);
 }
