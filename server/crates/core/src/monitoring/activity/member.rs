@@ -9,6 +9,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMod
 use quorate_domain::monitoring::activity::MemberActivity;
 use quorate_domain::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
 use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationKind;
 use quorate_operations::service;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
@@ -91,6 +92,7 @@ impl MemberSampler {
         if let Err(problem) = host.unwrap_or_else(|_| Err("it does not respond".into())) {
             sample.member.problems.push(format!("Cannot sample the host: {problem}"));
         }
+        forget_reverted_crashes(service, cluster, &mut sample.member.symptoms.crash_ages).await;
         sample.member.symptoms.responds_slowly =
             !matches!(&metrics, Ok((_, started, at)) if *at - *started < SLOW_METRICS);
         match metrics {
@@ -132,6 +134,18 @@ impl MemberSampler {
         let growth = self.load.as_ref()?.1.leases;
         let at_start = self.leases_at_start.get_or_insert(listed.map_or(0.0, |count| count as f64 - growth));
         Some((*at_start + growth) as u32)
+    }
+}
+
+/// The crashes before a revert belong to files that are gone, so their error needs no correction.
+async fn forget_reverted_crashes(service: &Monitoring, cluster: &ClusterRecord, ages: &mut Vec<f64>) {
+    if ages.is_empty() {
+        return;
+    }
+    let successes = service.store.latest_successes(&cluster.id).await.unwrap_or_default();
+    if let Some((_, span)) = successes.iter().find(|(kind, _)| *kind == OperationKind::RevertChange) {
+        let elapsed = Duration::from_millis(service.now().since(*span.end())).as_secs_f64();
+        ages.retain(|age| *age < elapsed);
     }
 }
 

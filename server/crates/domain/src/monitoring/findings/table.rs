@@ -137,7 +137,7 @@ findings! {
     // Several samples have already confirmed the findings about activity.
     MemberFlapping = "member_flapping", "Member keeps crashing", "activity#findings",
         ACTIVITY.explains(UNAVAILABLE).part_of(C::MemberDown).failure().delays(0, 60),
-        ["etcd crashed twice in an hour, without a reboot", "Warning", "Correct the quoted error"];
+        ["etcd crashed twice in an hour, without a reboot or a revert since", "Warning", "Correct the quoted error"];
     StalledHost = "stalled_host", "Host stalled", "activity#findings",
         ACTIVITY.explains(UNAVAILABLE).failure().delays(15, 120),
         ["The host pauses, or etcd is suspended, throttled, swapped out or waiting for a CPU",
