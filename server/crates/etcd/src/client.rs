@@ -181,10 +181,15 @@ impl MemberClient {
 
     /// Whether the member serves the v2 API and has keys there. Snapshots do not contain them.
     pub async fn has_v2_keys(&self) -> bool {
-        let body = with_deadline(self.first_response_timeout(), http::get(&self.shared.endpoint, "/v2/keys")).await;
-        let listing = body.ok().and_then(|body| serde_json::from_str::<serde_json::Value>(&body).ok());
+        self.try_has_v2_keys().await.unwrap_or(false)
+    }
+
+    /// Like [`Self::has_v2_keys`], but fails unless the v2 API responds.
+    pub async fn try_has_v2_keys(&self) -> Result<bool, EtcdError> {
+        let body = with_deadline(self.first_response_timeout(), http::get(&self.shared.endpoint, "/v2/keys")).await?;
+        let listing: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
         // Error code 110 means that v2 authentication is enabled, so the v2 store is in use.
-        listing.is_some_and(|listing| listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)
+        Ok(listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)
     }
 
     pub async fn metrics(&self, deadline: Duration) -> Result<String, EtcdError> {

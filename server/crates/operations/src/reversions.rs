@@ -37,7 +37,7 @@ impl Planner {
             let is_proven = sets.first().map(|set| &set.files) == present.as_ref();
             // The store cannot be read any more once the API is off.
             if circumstances.is_at_rest && is_proven && present.as_ref().is_some_and(enables_v2) {
-                history.has_v2_keys = self.has_v2_keys(record, member).await;
+                history.has_v2_keys = self.has_v2_keys(record, member).await.unwrap_or(history.has_v2_keys);
             }
 
             result.reversion = reversion(member, present.as_ref(), sets, history, circumstances);
@@ -47,10 +47,9 @@ impl Planner {
         }
     }
 
-    async fn has_v2_keys(&self, record: &ClusterRecord, member: &InspectedMember) -> bool {
+    async fn has_v2_keys(&self, record: &ClusterRecord, member: &InspectedMember) -> Option<bool> {
         let (cluster, member) = (ClusterTarget::from(record), MemberTarget::from(&member.record));
-        let Ok(client) = self.client(&cluster, &member).await else { return false };
-        client.has_v2_keys().await
+        self.client(&cluster, &member).await.ok()?.try_has_v2_keys().await.ok()
     }
 }
 

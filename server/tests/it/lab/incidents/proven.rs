@@ -49,6 +49,10 @@ async fn soak_removed_v2_api_is_reverted_and_its_return_is_reported() {
         for host in 0..3 {
             cluster.run_script(host, &format!("{edit}; systemctl restart etcd")).await;
         }
+        // Files count only once a poll has seen the process that started with them.
+        let ended = std::time::UNIX_EPOCH.elapsed().expect("the time").as_millis();
+        let is_polled = |member: &Value| member["last_seen"].as_u64().is_some_and(|at| u128::from(at) > ended);
+        until(TIMEOUT, "all members are polled", async || cluster.view().await["members"].items().all(is_polled)).await;
         cluster.wait_healthy(3).await;
     };
     // Each rollout really causes between one and three elections.
