@@ -282,4 +282,25 @@ docker() {{ echo "docker $*" >>{root}/calls; case $* in ps*) echo id ;; *Policy*
         let (calls, _) = run_script("enabled", &[&["stop", "1"]]);
         assert!(calls.contains("docker update --restart=no id"), "{calls}");
     }
+
+    #[test]
+    fn compose_start_waits_for_the_start_that_a_killed_console_left_running() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_str().unwrap();
+        let container = Container {
+            engine: "docker".into(),
+            name: "kv".into(),
+            project: "orders".into(),
+            directory: root.into(),
+            files: vec!["compose.yml".into()],
+        };
+        let mut argv = ContainerService::new(&container, "").run(&["start"]).argv;
+        // Like Compose, the stand-in fails if it runs twice at the same time.
+        let docker = "docker() { case $* in 'compose up'*) mkdir up && sleep 0.5 && rmdir up ;; esac; }";
+        argv[2] = format!("sync() {{ :; }}\n{docker}\n{SCRIPT}");
+
+        let starts = [(); 2].map(|()| std::process::Command::new(&argv[0]).args(&argv[1..]).spawn().unwrap());
+
+        assert_eq!(starts.map(|mut start| start.wait().unwrap().success()), [true, true]);
+    }
 }

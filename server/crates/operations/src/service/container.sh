@@ -1,7 +1,7 @@
 #!/bin/sh
 # Controls etcd's container, which a systemd unit or Compose starts. A plain container has neither a unit nor files.
 # Arguments: engine, container or service name, unit, Compose project, its directory, its files, a verb, its arguments.
-# Needs: grep awk xargs pgrep ps
+# Needs: grep awk xargs pgrep ps flock
 set -u
 engine=$1 name=$2 unit=$3 project=$4 directory=$5 files=$6 verb=$7
 shift 7
@@ -37,7 +37,7 @@ idle() { all=$(field .State.Status) && ! echo "$all" | grep -qE 'running|restart
 compose() {
   cd "$directory" || exit
   if "$engine" compose version >/dev/null 2>&1; then set -- "$engine" compose "$@"; else set -- docker-compose "$@"; fi
-  COMPOSE_PROJECT_NAME=$project COMPOSE_FILE=$files "$@"
+  COMPOSE_PROJECT_NAME=$project COMPOSE_FILE=$files "$@" 9<&-
 }
 # The engine starts a stopped container at boot, unless its restart policy is "no".
 set_policy() {
@@ -126,6 +126,11 @@ start() {
   fi
 }
 
+# A command outlives a console that is killed, and Compose fails if its container changes while it creates it again.
+case $verb in
+  stop | start | restart | enable | disable | block | unblock) [ ! -r "$directory" ] || { exec 9<"$directory" && flock 9; } || exit ;;
+esac
+
 case $verb in
   stop) stop "$1" ;;
   start) { [ -n "$unit" ] || unblocked; } && { [ -z "$(pid)" ] || exit 0; } && start ;;
@@ -133,6 +138,7 @@ case $verb in
     [ -z "$files" ] || compose config -q || exit
     unblocked
     if [ -n "$unit$files" ]; then stop 15 && start; else survives restart && each restart -t 15; fi || exit
+    exec 9<&-
     [ "$1" = 0 ] || within "$1" ready || fail "etcd did not start within $1 s"
     ;;
   pid) pid ;;
