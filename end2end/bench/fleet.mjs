@@ -2,13 +2,13 @@
 // the console works as for as many members. What it takes when nobody looks, how fast the page of all clusters comes with every browser's
 // stream open, and that nothing piles up when all members fall silent. A second console then shows how it scales to a large fleet.
 
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync } from "node:fs";
+import { readFileSync, readdirSync } from "node:fs";
 import { Agent, get, request } from "node:http";
-import { tmpdir } from "node:os";
 import { alertDelivery } from "../lib/alerts.mjs";
 import { median, quantile, report } from "../lib/bench.mjs";
-import { Api, addUser, createToken, newPassword, sessionCookie, startConsole, until } from "../lib/console.mjs";
-import { benchTools, etcdBinaries, startEtcd } from "../lib/etcd.mjs";
+import { sessionCookie, until } from "../lib/console.mjs";
+import { startEtcd } from "../lib/etcd.mjs";
+import { isHealthy, login, withFleet } from "../lib/fleet.mjs";
 
 const CLUSTERS = Number(process.env.CLUSTERS ?? 200), BROWSERS = Number(process.env.BROWSERS ?? 50), MEMBERS = 3;
 /** The size of the large fleet, and the browsers that have it open. */
@@ -20,7 +20,6 @@ const EVERY = 5000;
 /** So often something is changed to see when browsers hear of it. */
 const CHANGES = 20;
 const SECONDS = Number(process.env.SECONDS ?? 30);
-const PROFILE = process.env.PROFILE ?? "release";
 const pause = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
 
 const rss = (pid) => Number(readFileSync(`/proc/${pid}/status`, "utf8").match(/VmRSS:\s+(\d+) kB/)[1]) * 1024 / 1e6;
@@ -198,45 +197,15 @@ async function load(url, cookie, seconds) {
 }
 
 const etcd = await startEtcd({ size: MEMBERS, flags: ["--unsafe-no-fsync"] });
-const login = { name: "bench", password: newPassword() };
-const well = (view) => view.leader && view.tolerance.healthy === MEMBERS;
-
-/** Enables continuous backup, as an installation or adoption does, and waits for the verified base snapshots. */
-async function recordAll(api) {
-  for (const { id } of await api.list("/clusters")) {
-    await api.call("PUT", `/clusters/${id}/continuous-backup`, { enabled: true });
-    await until(`the base snapshot of ${id}`, 60, async () => (await api.list(`/snapshots?cluster=${id}`))[0]?.content, 50);
-  }
-}
 
 /** Runs `measure` on an idle console with so many healthy clusters. */
-async function withFleet(clusters, measure) {
-  const dataDir = mkdtempSync(`${tmpdir()}/quorate-bench-`);
-  addUser(dataDir, login.name, "admin", login.password);
-  const token = createToken(dataDir, "bench", "admin");
-  const seeded = await benchTools(PROFILE)("many_clusters", dataDir, clusters, Date.now(), ...etcd.members.map(({ client }) => client));
-  // The console verifies each snapshot with a temporary etcd. The link saves the download.
-  mkdirSync(`${dataDir}/etcd`, { recursive: true });
-  symlinkSync(etcdBinaries(), `${dataDir}/etcd/3.5.16-bench`);
-  const begun = performance.now();
-  const server = await startConsole({ dataDir, log: process.env.BENCH_LOG ? "inherit" : "ignore" });
-  const { pid } = server.child;
-  const api = new Api(server.url, token);
-  const all = (what, holds) => until(what, 120, async () => (await api.list("/clusters")).filter(holds).length === clusters, 500);
-  try {
-    await all("all clusters healthy", well);
-    const startup = (performance.now() - begun) / 1000;
-    await recordAll(api);
+function withIdleFleet(clusters, measure) {
+  return withFleet(etcd, clusters, async (running) => {
     // Metrics are read once a minute, and twice in the first one.
     await pause(2500 * SECONDS);
-    const idle = await share(pid, 2 * SECONDS);
-    return await measure({ server, pid, api, all, seeded, startup, idle, idleMemory: rss(pid) });
-  } finally {
-    // A process that received SIGSTOP cannot exit until it is resumed.
-    for (const { pid } of etcd.members) process.kill(pid, "SIGCONT");
-    await server.stop();
-    rmSync(dataDir, { recursive: true, force: true });
-  }
+    const idle = await share(running.pid, 2 * SECONDS);
+    return measure({ ...running, idle, idleMemory: rss(running.pid) });
+  });
 }
 
 async function historyRows(url, cookie, { charted, history_bytes }) {
@@ -292,7 +261,7 @@ async function fleet({ server, pid, api, all, seeded, idle, idleMemory }) {
   const [silentMemory, left] = [rss(pid), await descriptors(pid)];
   for (const { pid } of etcd.members) process.kill(pid, "SIGCONT");
   const woken = performance.now();
-  await all("all clusters healthy again", well);
+  await all("all clusters healthy again", isHealthy);
   const recovery = (performance.now() - woken) / 1000;
   streams.forEach((end) => end());
   const logins = await loginsUnderGuesses(server.url, login, 15);
@@ -321,8 +290,8 @@ async function fleet({ server, pid, api, all, seeded, idle, idleMemory }) {
 
 const rows = [];
 try {
-  rows.push(...await withFleet(CLUSTERS, fleet));
-  if (LARGE > CLUSTERS) rows.push(...await withFleet(LARGE, (running) => largeFleet(running, rows)));
+  rows.push(...await withIdleFleet(CLUSTERS, fleet));
+  if (LARGE > CLUSTERS) rows.push(...await withIdleFleet(LARGE, (running) => largeFleet(running, rows)));
 } finally {
   await etcd.stop();
 }
