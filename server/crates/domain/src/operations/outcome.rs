@@ -154,6 +154,21 @@ mod tests {
     }
 
     #[test]
+    fn lock_excuses_only_its_own_host_and_not_in_a_reboot() {
+        let before: Vec<_> = responding(5).iter().map(MemberBefore::from).collect();
+        let now = responding(4);
+        let fails = |kind: &str, locked: usize| {
+            let params = json!({"cluster": ClusterId::from_random([1; 10])});
+            let params = OperationKind::parse(kind).unwrap().params(&params).unwrap();
+            let host = now[locked].host.clone().unwrap();
+            let locks = &[HostMaintenance { host, owner: "ada".into(), since: crate::Timestamp(0) }];
+            let expectation = Expectation { params: &params, is_rollback: false, before: &before, down: &[], locks };
+            !expectation.shortfalls(&now).is_empty()
+        };
+        assert_eq!([fails("enable_tls", 4), fails("enable_tls", 0), fails("reboot_hosts", 4)], [false, true, true]);
+    }
+
+    #[test]
     fn member_must_have_its_data() {
         let (mut before, now) = (responding(5), responding(5));
         let revision = &mut before[1].status.as_mut().unwrap().revision.0;

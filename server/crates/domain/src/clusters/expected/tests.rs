@@ -1,8 +1,10 @@
 //! Compares a simulated cluster with its record: examples first, then generated histories.
 
 mod folders;
+mod listing;
 mod model;
 mod patroni;
+mod queues;
 mod simulation;
 
 use super::*;
@@ -322,4 +324,53 @@ fn record_with_two_open_losses_of_release_0_7_opens() {
     cluster.delete("/other/", 0..10);
     cluster.poll();
     assert_eq!(Vec::from_iter(cluster.record.data_losses.iter().map(DataLoss::subject)), ["", "1", "2"]);
+}
+
+#[test]
+fn restore_that_lacks_one_key_is_a_loss_even_if_that_is_no_witness() {
+    let mut cluster = with_keys(500);
+    let (mut fewer, mut more) = (cluster.clone(), cluster.clone());
+    let witnesses = cluster.record.witnesses();
+    let unwatched = cluster.keys.keys().find(|key| !witnesses.contains(key)).unwrap();
+    fewer.keys.remove(unwatched);
+    more.put("/new/", 0..1);
+
+    cluster.restore(&more);
+    assert_eq!(cluster.poll(), None);
+    fewer.restore(&fewer.clone());
+    assert_eq!(fewer.poll(), Some(DataLossKind::Replaced));
+}
+
+#[test]
+fn return_of_the_lasting_keys_repairs_an_emptied_cluster() {
+    let mut cluster = with_keys(10);
+    cluster.age();
+    let snapshot = cluster.clone();
+    cluster.put("/jobs/", 0..100);
+    cluster.poll();
+    cluster.wipe();
+    assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));
+
+    cluster.restore(&snapshot);
+    assert_eq!(cluster.poll(), None);
+}
+
+#[test]
+fn loss_is_new_only_in_the_record_that_opens_it() {
+    let mut cluster = with_keys(10);
+    let intact = cluster.record.clone();
+    cluster.wipe();
+    cluster.poll();
+    let lost = cluster.record;
+    assert_eq!([&intact, &lost].map(|earlier| lost.has_loss_since(earlier)), [true, false]);
+}
+
+#[test]
+fn record_lists_only_the_operations_that_have_ended_behind_an_unfinished_one() {
+    let mut cluster = with_keys(10);
+    for state in [OperationState::Done, OperationState::Waiting, OperationState::Done] {
+        cluster.run(Kind::RollingRestart, state);
+    }
+    cluster.poll();
+    assert_eq!((cluster.record.operations_seen, cluster.record.operations_followed), (1, vec![3]));
 }

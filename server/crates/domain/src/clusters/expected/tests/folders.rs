@@ -5,18 +5,18 @@ use super::*;
 use crate::monitoring::findings::{Finding, Incidents};
 use serde_json::json;
 
-const NOTHING: [&str; 0] = [];
+pub const NOTHING: [&str; 0] = [];
 const APPLICATIONS: [&str; 3] = ["/apps/auth/", "/apps/billing/", "/apps/shop/"];
 
 /// The keys exist at the adoption.
-fn adopt(folders: &[(&str, u64)]) -> Simulation {
+pub fn adopt(folders: &[(&str, u64)]) -> Simulation {
     let mut cluster = Simulation::new(3);
     folders.iter().for_each(|(folder, keys)| cluster.put(folder, 0..*keys));
     cluster.poll();
     cluster
 }
 
-fn applications(keys: u64) -> Simulation {
+pub fn applications(keys: u64) -> Simulation {
     adopt(&APPLICATIONS.map(|folder| (folder, keys)))
 }
 
@@ -210,77 +210,6 @@ fn deletions_count_together_for_ten_minutes() {
     }
 }
 
-/// A producer has added `rate` jobs every five seconds for ten minutes.
-fn with_backlog(rate: u64) -> Simulation {
-    let mut cluster = applications(10);
-    for round in 0..120 {
-        cluster.put("/jobs/", round * rate..(round + 1) * rate);
-        cluster.lost_folders();
-    }
-    cluster
-}
-
-#[test]
-fn folder_that_fills_and_drains_gradually_is_a_queue_but_can_still_be_lost() {
-    for (rate, drained) in [(3, 2), (3, 30), (3, 90), (7, 50)] {
-        let mut cluster = with_backlog(rate);
-        let mut wiped = cluster.clone();
-        for first in (0..120 * rate).step_by(drained as usize) {
-            cluster.delete("/jobs/", first..first + drained);
-            assert_eq!(cluster.lost_folders(), NOTHING, "{rate} {drained} {first}");
-        }
-
-        wiped.delete("/jobs/", 0..120 * rate);
-        assert_eq!(wiped.lost_folders(), ["/jobs/"]);
-    }
-}
-
-#[test]
-fn jobs_in_flight_at_the_adoption_are_no_loss() {
-    for waiting in [0, 20] {
-        let mut cluster = adopt(&[("/config/", 3), ("/jobs/", 20)]);
-        cluster.put("/jobs/", 20..60);
-        cluster.delete("/jobs/", 0..60 - waiting);
-        assert_eq!(cluster.lost_folders(), NOTHING, "{waiting}");
-    }
-}
-
-#[test]
-fn jobs_inside_an_application_neither_raise_nor_hide_its_loss() {
-    let mut cluster = applications(10);
-    cluster.age();
-    for round in 0..10 {
-        cluster.put("/apps/billing/jobs/", round * 200..(round + 1) * 200);
-        cluster.lost_folders();
-        cluster.delete("/apps/billing/jobs/", round * 200..(round + 1) * 200);
-        assert_eq!(cluster.lost_folders(), NOTHING);
-    }
-
-    cluster.delete("/apps/billing/", 0..10);
-    cluster.put("/apps/billing/jobs/", 0..5);
-    assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
-}
-
-#[test]
-fn marked_queue_is_quiet_until_it_is_unmarked() {
-    let (mut cluster, queue) = (adopt(&[("/config/", 5), ("/jobs/", 300)]), Key::raw("/jobs/"));
-    let fill_and_empty = |cluster: &mut Simulation| {
-        cluster.put("/jobs/", 0..300);
-        cluster.age();
-        cluster.delete("/jobs/", 0..300);
-        cluster.lost_folders()
-    };
-    assert_eq!(fill_and_empty(&mut cluster), ["/jobs/"]);
-
-    cluster.record.set_queue(&queue, true).unwrap();
-    assert_eq!(fill_and_empty(&mut cluster), NOTHING);
-    cluster.record.set_queue(&queue, false).unwrap();
-    assert_eq!(fill_and_empty(&mut cluster), ["/jobs/"]);
-
-    assert!(cluster.record.set_queue(&queue, false).is_err());
-    assert!(cluster.record.set_queue(&Key::default(), true).is_err());
-}
-
 #[test]
 fn kubernetes_can_delete_a_namespace_but_not_a_whole_resource() {
     for prefix in ["/registry/", "/kubernetes.io/"] {
@@ -395,4 +324,48 @@ fn fix_recreates_the_folder_and_its_name_can_be_hidden() {
     let alerts = Incidents::default().advance(&[status], &[], &[], cluster.now);
     finding.hide_keys(|_| false);
     assert!(!json!([finding, alerts[0]]).to_string().contains("billing"), "{finding:?} {alerts:?}");
+}
+
+#[test]
+fn repair_makes_only_the_keys_of_its_folder_count_at_once() {
+    let mut cluster = applications(30);
+    cluster.age();
+    cluster.put("/jobs/", 0..30);
+    cluster.delete("/apps/billing/", 0..30);
+    assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
+    cluster.put("/apps/billing/", 0..30);
+    assert_eq!(cluster.lost_folders(), NOTHING);
+
+    cluster.delete("/jobs/", 0..30);
+    assert_eq!(cluster.lost_folders(), NOTHING);
+}
+
+#[test]
+fn folder_of_fewer_than_three_keys_does_not_show_that_a_deletion_has_spared_it() {
+    for (keys, lost) in [(2, ""), (3, "/apps/billing/")] {
+        let mut cluster = adopt(&[("/apps/auth/", keys), ("/apps/billing/", 900)]);
+        cluster.delete("/apps/billing/", 0..900);
+        assert_eq!(cluster.lost_folders(), [lost]);
+    }
+}
+
+#[test]
+fn census_of_one_folder_keeps_the_recent_keys_of_the_others() {
+    let mut cluster = adopt(&[("/apps/billing/", 100), ("/apps/auth/", 5000)]);
+    cluster.delete("/apps/billing/", 0..90);
+    assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
+
+    let witnesses = cluster.record.witnesses();
+    assert!((4984..5000).all(|number| witnesses.contains(&key("/apps/auth/", number))));
+}
+
+#[test]
+fn own_deletion_changes_the_record_only_once_and_only_if_it_takes_a_witness() {
+    let mut cluster = applications(30);
+    let changes_record = |prefix| {
+        cluster.own_deletions = vec![all_under(prefix)];
+        let next = cluster.record.compare(&cluster.observed(None));
+        std::mem::replace(&mut cluster.record, next) != cluster.record
+    };
+    assert_eq!(["/other/", "/apps/auth/", "/apps/auth/"].map(changes_record), [false, true, false]);
 }

@@ -116,3 +116,16 @@ fn patroni_pause_counts_after_an_hour_outside_own_operations() {
     assert!(stay(&mut cluster, &pause, 1).1);
     assert!(!stay(&mut cluster, &running(&["streaming"]), 0).1);
 }
+
+#[test]
+fn forgetting_the_keys_forgets_patroni_but_keeps_the_open_losses() {
+    let mut cluster = super::with_keys(10);
+    cluster.wipe();
+    stay(&mut cluster, &running(&[]), 1);
+    assert_eq!(Vec::from_iter(cluster.record.patroni_prefixes()), [PREFIX]);
+
+    cluster.record.forget_keys();
+    let record = cluster.record;
+    assert!(record.patroni_prefixes().is_empty() && record.data.is_none() && record.known_patroni.is_none());
+    assert_eq!(record.data_losses.len(), 1);
+}

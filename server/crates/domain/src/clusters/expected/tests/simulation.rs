@@ -140,6 +140,12 @@ impl Simulation {
         self.compare(false)
     }
 
+    /// Polls exactly `millis` after the last comparison, which itself takes one.
+    pub fn poll_after(&mut self, millis: i64) -> Option<DataLossKind> {
+        self.wait(millis - 1);
+        self.poll()
+    }
+
     pub fn poll_with_census(&mut self) -> Option<DataLossKind> {
         self.compare(true)
     }
