@@ -72,7 +72,10 @@ test("labels, a filter that is kept, and maintenance", async ({ page, console: s
     await live(page);
     const silenced = page.getByRole("region", { name: "Silenced" });
     await expect(silenced).toContainText("Member down", { timeout: 20_000 });
-    await expect(page.getByRole("region", { name: "Needs attention" })).toHaveCount(0);
+    // The console can have findings of its own, which a cluster's window does not silence.
+    const clusterLink = page.getByRole("link", { name: cluster.name, exact: true });
+    await expect(silenced.locator(clusterLink).first()).toBeVisible();
+    await expect(page.getByRole("region", { name: "Needs attention" }).locator(clusterLink)).toHaveCount(0);
     await expect(row).toContainText("Silenced: At risk");
     await expect(row).toContainText(/maintenance window, \d+ (h|min) left/);
     await shotsWideAndNarrow(page, "fleet-silenced");
