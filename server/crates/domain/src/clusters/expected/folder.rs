@@ -230,3 +230,6 @@ impl Folder {
         Some(Emptying { before, witnesses, is_queue })
     }
 }
+
+#[cfg(test)]
+mod tests;

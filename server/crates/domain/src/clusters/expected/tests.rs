@@ -374,3 +374,17 @@ fn record_lists_only_the_operations_that_have_ended_behind_an_unfinished_one() {
     cluster.poll();
     assert_eq!((cluster.record.operations_seen, cluster.record.operations_followed), (1, vec![3]));
 }
+
+#[test]
+fn only_a_restore_of_this_cluster_brings_back_its_snapshot() {
+    use serde_json::json;
+    let (cluster, snapshot) = (crate::fixtures::cluster_view().id, crate::SnapshotId::from_random([1; 10]));
+    let restores = |kind: Kind, mut params: serde_json::Value| {
+        params["snapshot"] = json!(snapshot);
+        RestoredSnapshot::id_in(&kind.params(&params).unwrap()) == Some(&snapshot)
+    };
+
+    assert!(restores(Kind::RestoreInPlace, json!({"cluster": cluster})));
+    assert!(!restores(Kind::RestoreNew, json!({"install": {"name": "copy", "members": []}})));
+    assert!(!restores(Kind::UndoChanges, json!({"cluster": cluster, "from_revision": "5", "to_revision": "7"})));
+}

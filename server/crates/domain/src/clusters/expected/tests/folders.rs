@@ -297,10 +297,11 @@ fn losses_beyond_twenty_share_a_finding() {
     let tenants = Vec::from_iter((10..60).map(|number| format!("/tenants/{number}/")));
     let mut cluster = adopt(&Vec::from_iter(tenants.iter().map(|tenant| (tenant.as_str(), 5))));
     cluster.age();
-    tenants[..25].iter().for_each(|tenant| cluster.delete(tenant, 0..5));
+    tenants[..25].iter().for_each(|tenant| cluster.delete(tenant, 0..4));
 
     assert_eq!(cluster.lost_folders()[18..], ["/tenants/28/", "/tenants/"]);
-    assert_eq!(cluster.record.data_losses[19].before.keys, 30);
+    let DataLoss { before, after, .. } = cluster.record.data_losses[19];
+    assert_eq!((before.keys, after.keys), (30, 6));
 }
 
 #[test]
@@ -368,4 +369,24 @@ fn own_deletion_changes_the_record_only_once_and_only_if_it_takes_a_witness() {
         std::mem::replace(&mut cluster.record, next) != cluster.record
     };
     assert_eq!(["/other/", "/apps/auth/", "/apps/auth/"].map(changes_record), [false, true, false]);
+}
+
+#[test]
+fn loss_is_repaired_when_four_fifths_of_its_witnesses_are_back() {
+    let mut cluster = with_keys(5);
+    cluster.delete("/app/", 0..5);
+    cluster.poll();
+    cluster.put("/app/", 0..3);
+    assert_eq!(cluster.poll(), Some(DataLossKind::Deleted));
+    cluster.put("/app/", 3..4);
+    assert_eq!(cluster.poll(), None);
+}
+
+#[test]
+fn own_deletion_of_one_key_does_not_excuse_the_others() {
+    let mut cluster = applications(30);
+    cluster.own_deletions = vec![OwnDeletion::Key(key("/apps/shop/", 0))];
+    cluster.delete("/apps/shop/", 0..1);
+    cluster.delete("/apps/billing/", 0..30);
+    assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
 }

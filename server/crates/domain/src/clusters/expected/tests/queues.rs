@@ -145,3 +145,10 @@ fn many_writes_excuse_an_emptied_folder_only_in_the_first_readings() {
         assert_eq!(cluster.poll_after(read_at - intact_at).is_some(), is_lost, "{intact_at} {read_at}");
     }
 }
+
+#[test]
+fn deleting_keys_one_by_one_after_the_adoption_is_not_taken_for_a_queue() {
+    let mut cluster = adopt(&[("/config/", 30), ("/jobs/", 20)]);
+    (0..20).for_each(|number| cluster.delete("/jobs/", number..number + 1));
+    assert_eq!(cluster.lost_folders(), ["/jobs/"]);
+}

@@ -9,6 +9,7 @@ use crate::operations::{OperationState, OperationSummary};
 use serde_json::json;
 
 const FILE: &str = "/etc/default/etcd";
+const HOUR: i64 = 3_600_000;
 
 struct Cluster {
     view: ClusterView,
@@ -120,6 +121,7 @@ fn cause_that_the_change_cannot_explain_keeps_its_own_fix() {
     for (kind, setting) in [
         (K::PortInUse, "listen-metrics-urls"),
         (K::PeerNetwork, "listen-peer-urls"),
+        (K::PeerNetwork, "peer-cert-file"),
         (K::DataLost, "wal-dir"),
         (K::Certificate, "cert-file"),
         (K::Certificate, "client-cert-auth"),
@@ -165,7 +167,7 @@ fn proven_change_is_a_suspect_only_while_it_is_new_and_not_the_consoles() {
     let proven = || member_down().with(2, |reversion, _| reversion.is_unproven = false);
     assert_eq!(proven().reverted(), [2]);
     let changes: [fn(&mut Difference); 4] = [
-        |fact| fact.at = fact.at.map(|at| at.plus_millis(-(SUSPECT_MILLIS as i64))),
+        |fact| fact.at = fact.at.map(|at| at.plus_millis(-HOUR)),
         |fact| fact.is_own = true,
         |fact| fact.is_pending = true,
         |fact| fact.file = "/etc/hosts".into(),
@@ -180,8 +182,10 @@ fn proven_change_is_a_suspect_only_while_it_is_new_and_not_the_consoles() {
 #[test]
 fn working_members_with_the_same_change_are_covered() {
     assert_eq!(member_down().changed(0, "log-level").changed(1, "max-wals").reverted(), [0, 2]);
-    let long_ago = |reversion: &mut Reversion, _: &mut Difference| reversion.worked_at.0 -= ROLLOUT_MILLIS as i64 + 1;
-    assert_eq!(member_down().changed(0, "log-level").with(0, long_ago).reverted(), [2]);
+    for (earlier, expected) in [(24 * HOUR, vec![0, 2]), (24 * HOUR + 1, vec![2])] {
+        let cluster = member_down().changed(0, "log-level").with(0, |reversion, _| reversion.worked_at.0 -= earlier);
+        assert_eq!(cluster.reverted(), expected);
+    }
 }
 
 #[test]
@@ -247,4 +251,88 @@ fn removal_of_a_used_v2_api_is_a_warning() {
 fn change_that_has_returned_is_reported() {
     let finding = member_down().with(2, |reversion, _| reversion.has_returned = true).offer().unwrap();
     assert!(finding.advice.contains("was undone before and has returned"), "{finding:?}");
+}
+
+#[test]
+fn change_is_a_suspect_for_an_hour_or_for_as_long_as_it_is_unproven() {
+    for (age, is_unproven, is_offered) in [(HOUR - 1, false, true), (HOUR, false, false), (HOUR, true, true)] {
+        let mut cluster = member_down().with(2, |reversion, _| reversion.is_unproven = is_unproven);
+        cluster.view.taken_at = cluster.view.taken_at.plus_millis(age);
+        let member = &cluster.diagnosis.members[2];
+        let is_applied = has_applied_change(member, member.reversion.as_ref().unwrap(), cluster.view.taken_at);
+        assert_eq!(is_applied, is_offered, "{age} {is_unproven}");
+    }
+}
+
+#[test]
+fn certificates_of_other_names_are_the_same_change() {
+    let change = |member: &str, has_tls| Reversion {
+        member: member.into(),
+        files: vec![format!("/etc/etcd/{member}")],
+        has_tls,
+        ..Reversion::default()
+    };
+    let all = [change("a", true), change("b", true), change("c", false)];
+    assert_eq!(all[0].members_with_same_change(&all), ["a", "b"]);
+}
+
+#[test]
+fn revert_removes_a_lack_of_access_only_with_the_file_or_the_service() {
+    let none = Reversion::default;
+    let reversions = [
+        none(),
+        Reversion { files: vec![FILE.into()], ..none() },
+        Reversion { has_service: true, ..none() },
+        Reversion { has_tls: true, ..none() },
+    ];
+    let removes = |kind, remedy| {
+        let cause = Cause::new(kind, "it fails", remedy);
+        reversions.each_ref().map(|reversion| reversion.removes(&cause))
+    };
+
+    let owner = Remedy::Repair(Repair::FileOwner(FILE.into()));
+    assert_eq!(removes(CauseKind::Permissions, owner), [false, true, true, false]);
+    assert_eq!(removes(CauseKind::Permissions, Remedy::Manual), [false, false, true, true]);
+    assert_eq!(removes(CauseKind::Unit, Remedy::Repair(Repair::Unmask)), [false; 4]);
+}
+
+#[test]
+fn member_on_a_locked_host_is_not_reverted() {
+    let mut cluster = member_down().changed(0, "log-level");
+    cluster.operation = Some(OperationSummary {
+        kind: OperationKind::MaintainHost.name().into(),
+        state: OperationState::Waiting,
+        maintained_host: cluster.view.members[0].host.clone(),
+        started_at: cluster.view.taken_at,
+        ..fixtures::operation()
+    });
+    let names = cluster.observe(|observed| Vec::from_iter(candidates(observed).iter().map(|one| one.member.clone())));
+    assert_eq!(names, ["m3"]);
+}
+
+#[test]
+fn pending_change_is_reverted_only_if_it_is_a_risky_and_unproven_setting() {
+    let cluster = || Cluster::new(3).changed(0, "initial-cluster");
+    let risky = || Finding {
+        cause: Some(CauseKind::PendingChange),
+        ..Finding::new(Code::PendingChange, Severity::Warning, "It changes.").with_subject("m1")
+    };
+    assert!(cluster().is_offered_for(risky()));
+
+    assert!(!cluster().is_offered_for(risky().with_subject("m2")));
+    assert!(!cluster().is_offered_for(Finding { severity: Severity::Advice, ..risky() }));
+    assert!(!cluster().is_offered_for(Finding { cause: None, ..risky() }));
+    assert!(!cluster().with(0, |reversion, _| reversion.is_unproven = false).is_offered_for(risky()));
+    assert!(!cluster().with(0, |reversion, _| reversion.settings.clear()).is_offered_for(risky()));
+}
+
+#[test]
+fn advice_names_at_most_two_files() {
+    let advice = |more: &[&str]| {
+        let cluster =
+            member_down().with(2, |reversion, _| reversion.files.extend(more.iter().map(|&file| file.into())));
+        cluster.offer().unwrap().advice
+    };
+    assert_eq!(advice(&["/a"]), "Revert the change to /a and /etc/default/etcd.");
+    assert_eq!(advice(&["/a", "/b"]), "Revert the change to the files.");
 }
