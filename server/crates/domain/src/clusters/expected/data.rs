@@ -119,7 +119,7 @@ pub(super) fn census(
     now: Timestamp,
 ) -> Option<Census> {
     let queues = queues.iter().cloned().collect();
-    let mut census = Census { prefixes: vec![Key::default()], queues, lasted: u64::MAX, ..Census::default() };
+    let mut census = Census { prefixes: vec![Key::default()], queues, ..Census::default() };
     let is_continued = |known: &&ExpectedData| reading.is_none_or(|reading| !known.is_replaced_in(reading));
     let Some(known) = known.filter(|known| known.started_at.is_some()).filter(is_continued) else {
         return Some(census);
