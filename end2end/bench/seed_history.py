@@ -90,7 +90,8 @@ def add_snapshot(key: str, cluster: str, at: int, origin: dict, revision: int) -
     name = f"{at}-{key}-etcd-backup.db"
     insert("snapshots", id=key, vault=vault, cluster=cluster, of_cluster=cluster, cluster_name="bench", name=name, state="good", at=at,
            actor="console", origin=json.dumps(origin), member="member0", etcd_cluster="1", version="3.5.16", revision=revision, bytes=0,
-           expected=0, sha256="0" * 64, content='{"keys": "1", "digest": ""}', encrypted=0, protected=0, problem="")
+           expected=0, sha256=hashlib.sha256().hexdigest(), content='{"keys": "1", "digest": ""}', encrypted=0, protected=0,
+           problem="")
     for suffix in ("", ".manifest.json", ".configurations.json"):
         os.mknod(f"{storage}/{name}{suffix}")
 
