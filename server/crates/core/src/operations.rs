@@ -353,8 +353,9 @@ impl Operations {
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
         let engine = self.engine()?;
+        let action = engine.prepare_action(row, choice).await?;
         let mut tx = self.store.begin().await?;
-        let (entry, progress) = engine.apply_action(&mut tx, row, choice, actor).await?;
+        let (entry, progress) = engine.apply_action(&mut tx, row, action, actor).await?;
         draft.detail(row.id.as_str()).write(&mut tx, self.clock.now()).await?;
         let (engine, id) = (engine.clone(), row.id.clone());
         run_detached(async move {

@@ -4,6 +4,7 @@
 //! dropped task. `core::operations` creates the operation, its locks and its audit record in one transaction.
 
 pub use remaining::remaining_runbook;
+pub use user_actions::PreparedAction;
 
 use crate::context::{EngineEvents, Planner};
 use crate::error::{OperationError, PlanError};
@@ -378,7 +379,7 @@ impl Engine {
             },
         };
         if progress.state == OperationState::Done {
-            self.start_soak(row.clone(), plan);
+            self.start_soak(row.id.clone());
         }
         Ok(if progress.state.is_active() { PassOutcome::Continue } else { PassOutcome::Idle })
     }

@@ -322,6 +322,12 @@ impl Tx {
         Ok(())
     }
 
+    /// Records what is still wrong after an operation whose last log entry cannot say so.
+    pub async fn set_outcome_problems(&mut self, id: &OperationId, problems: &str) -> Result<()> {
+        let query = sqlx::query("UPDATE operations SET reason = ? WHERE id = ?").bind(problems);
+        self.execute_on_operation(id, query).await
+    }
+
     /// Records whether the cluster stayed healthy during the 30 s soak period after the operation reached `done`.
     pub async fn set_soak_result(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
         let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);

@@ -248,8 +248,8 @@ impl Operations {
                 draft.with_same_actor("operation.suspend", &other.title).detail(&reason).write(&mut tx, now).await?;
                 continue;
             }
-            let (entry, progress) =
-                engine.apply_action(&mut tx, &other, OperationAction::FinishManually, actor).await?;
+            let action = engine.prepare_action(&other, OperationAction::FinishManually).await?;
+            let (entry, progress) = engine.apply_action(&mut tx, &other, action, actor).await?;
             let reason = format!("{}, taken over by {id}", other.id);
             draft.with_same_actor("operation.hand_over", &other.title).detail(&reason).write(&mut tx, now).await?;
             ended.push((other.id, entry, progress));

@@ -5,7 +5,6 @@
 use super::{Engine, parse_plan};
 use crate::error::OperationError;
 use crate::executor::{StepContext, StepExecutor};
-use crate::plan::Plan;
 use futures::FutureExt;
 use futures::future::ready;
 use quorate_domain::OperationId;
@@ -19,22 +18,24 @@ const SOAK_DURATION: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Engine {
-    pub(super) fn start_soak(&self, row: OperationRow, plan: Plan) {
+    pub(super) fn start_soak(&self, id: OperationId) {
         let engine = self.clone();
         self.spawn(async move {
-            let Some(healthy) = engine.stays_healthy(&row, &plan).await else { return };
-            if let Err(error) = engine.store_soak_result(&row.id, healthy).await {
-                tracing::warn!(operation = %row.id, %error, "cannot save the post-operation health check result");
+            let Some(healthy) = engine.stays_healthy(&id).await else { return };
+            if let Err(error) = engine.store_soak_result(&id, healthy).await {
+                tracing::warn!(operation = %id, %error, "cannot save the post-operation health check result");
             }
         });
     }
 
     /// Returns `None` if the plan has no health check to repeat, or a later operation has interrupted the check.
-    async fn stays_healthy(&self, row: &OperationRow, plan: &Plan) -> Option<bool> {
-        if !self.0.store.operation(&row.id).await.ok()??.reason.is_empty() {
+    async fn stays_healthy(&self, id: &OperationId) -> Option<bool> {
+        let row = self.0.store.operation(id).await.ok()??;
+        if !row.reason.is_empty() {
             return Some(false);
         }
-        let (cluster, down) = crate::plan::final_health_check_target(plan)?;
+        let plan = parse_plan(&row).ok()?;
+        let (cluster, down) = crate::plan::final_health_check_target(&plan)?;
         let task = StepContext {
             operation: row.id.clone(),
             cluster: row.cluster.clone(),
@@ -47,7 +48,7 @@ impl Engine {
         let deadline = tokio::time::Instant::now() + SOAK_DURATION;
         while tokio::time::Instant::now() < deadline {
             if let Err(reason) = executor.check_members_agree(cluster, down).await {
-                if self.is_superseded(row).await {
+                if self.is_superseded(&row).await {
                     return None;
                 }
                 tracing::warn!(operation = %row.id, why = %reason, "post-operation health check failed");
@@ -79,8 +80,7 @@ impl Engine {
         let cutoff = self.now().plus_millis(-10 * 60 * 1000);
         for row in self.0.store.operations(20, None, None).await? {
             if row.state == OperationState::Done && row.recheck_passed.is_none() && row.updated_at >= cutoff {
-                let plan = parse_plan(&row)?;
-                self.start_soak(row, plan);
+                self.start_soak(row.id);
             }
         }
         Ok(())

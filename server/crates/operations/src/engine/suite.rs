@@ -24,6 +24,7 @@ mod cancel;
 mod database;
 #[path = "../../tests/lab/inventory.rs"]
 mod inventory;
+mod outcome;
 mod promises;
 mod rollback;
 mod stop;
@@ -207,6 +208,7 @@ impl Fixture {
 
     async fn apply_action(&self, engine: &Engine, action: OperationAction) {
         let row = self.store.operation(&self.id).await.expect("read").expect("the operation exists");
+        let action = engine.prepare_action(&row, action).await.expect("prepared");
         let mut tx = self.store.begin().await.expect("begins");
         engine.apply_action(&mut tx, &row, action, "tester").await.expect("the action is allowed");
         tx.commit().await.expect("commits");
@@ -220,8 +222,10 @@ impl Fixture {
 
     async fn rejects(&self, action: OperationAction) -> bool {
         let row = self.store.operation(&self.id).await.expect("read").expect("the operation exists");
+        let engine = self.engine(Fault::None, None);
+        let action = engine.prepare_action(&row, action).await.expect("prepared");
         let mut tx = self.store.begin().await.expect("begins");
-        let refused = self.engine(Fault::None, None).apply_action(&mut tx, &row, action, "tester").await.is_err();
+        let refused = engine.apply_action(&mut tx, &row, action, "tester").await.is_err();
         tx.rollback().await.expect("rolls back");
         refused
     }
@@ -436,11 +440,7 @@ async fn failed_operation_cannot_be_cancelled_and_finishing_it_manually_releases
     for plan in plans() {
         let fixture = Fixture::new(plan).await;
         fixture.run(Fault::Fail(fixture.plan.steps.len().min(2) - 1), None).await;
-        let engine = fixture.engine(Fault::None, None);
-        let row = fixture.store.operation(&fixture.id).await.expect("read").expect("the operation exists");
-        let mut tx = fixture.store.begin().await.expect("begins");
-        assert!(engine.apply_action(&mut tx, &row, OperationAction::Cancel, "tester").await.is_err());
-        tx.rollback().await.expect("rolls back");
+        assert!(fixture.rejects(OperationAction::Cancel).await);
         assert_eq!(fixture.store.lock_holders_by_host().await.expect("claims").len(), fixture.plan.hosts.len());
         let cluster_locks = fixture.store.lock_holders_by_cluster().await.expect("claims");
         assert_eq!(cluster_locks.is_empty(), fixture.plan.cluster_name.is_empty(), "{}", fixture.plan.kind);

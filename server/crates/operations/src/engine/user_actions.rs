@@ -5,20 +5,45 @@
 use super::{Engine, runnable_plan, step_index};
 use crate::error::OperationError;
 use quorate_domain::OperationId;
-use quorate_domain::operations::{LogEntry, LogKind, OperationAction, Progress, available_actions};
+use quorate_domain::operations::{LogEntry, LogKind, OperationAction, OperationState, Progress, available_actions};
 use quorate_store::{OperationRow, Tx};
+
+/// A user action from `Engine::prepare_action`.
+pub struct PreparedAction {
+    action: OperationAction,
+    /// The result of the outcome check, if the action skips the last step.
+    problems: Option<String>,
+}
 
 #[quorate_macros::boxed_futures]
 impl Engine {
+    /// Checks the operation's outcome if `action` skips its last step. That can take seconds, so it precedes the
+    /// transaction. Other actions need no I/O here.
+    pub async fn prepare_action(
+        &self,
+        row: &OperationRow,
+        action: OperationAction,
+    ) -> Result<PreparedAction, OperationError> {
+        let mut problems = None;
+        if action == OperationAction::Skip
+            && let Ok(plan) = runnable_plan(row)
+            && self.progress(row).await?.current_step() + 1 == plan.steps.len()
+        {
+            problems = Some(self.check_outcome(row, &plan, false).await.unwrap_or_else(|error| error.to_string()));
+        }
+        Ok(PreparedAction { action, problems })
+    }
+
     /// Appends a user action to the log within `tx`. After the commit, call `publish_action` and `resume`. An operation
     /// that this console cannot run can only be finished manually.
     pub async fn apply_action(
         &self,
         tx: &mut Tx,
         row: &OperationRow,
-        action: OperationAction,
+        prepared: PreparedAction,
         actor: &str,
     ) -> Result<(LogEntry, Progress), OperationError> {
+        let PreparedAction { action, problems } = prepared;
         let progress = self.progress(row).await?;
         let plan = match runnable_plan(row) {
             Ok(plan) => Some(plan),
@@ -60,8 +85,12 @@ impl Engine {
             OperationAction::FinishManually => (step, LogKind::FinishedManually),
         };
         let (entry, progress) = tx.append_log(&row.id, step_index(step), kind, actor, self.now()).await?;
+        if progress.state == OperationState::Done {
+            let advanced = || OperationError::InvalidState("The operation has advanced; review it again".into());
+            tx.set_outcome_problems(&row.id, problems.as_deref().ok_or_else(advanced)?).await?;
+        }
         if !progress.state.is_unfinished() {
-            self.audit_outcome(tx, &row.id, &progress, "").await?;
+            self.audit_outcome(tx, &row.id, &progress, &problems.unwrap_or_default()).await?;
         }
         Ok((entry, progress))
     }
@@ -69,6 +98,9 @@ impl Engine {
     /// Publishes the entry from `apply_action`. Call it after the commit, because subscribers read the store.
     pub fn publish_action(&self, id: &OperationId, entry: &LogEntry, progress: &Progress) {
         self.0.events.progress_changed(id, Some(entry), progress);
+        if progress.state == OperationState::Done {
+            self.start_soak(id.clone());
+        }
     }
 }
 

@@ -168,6 +168,7 @@ impl LabFixture {
         let id = id.clone();
         self.run_on_console_runtime(async move |engine, store| {
             let row = store.operation(&id).await.expect("read").expect("the operation exists");
+            let action = engine.prepare_action(&row, action).await.expect("prepared");
             let mut tx = store.begin().await.expect("a transaction");
             engine.apply_action(&mut tx, &row, action, "tester").await.unwrap_or_else(|error| panic!("{error}"));
             tx.commit().await.expect("commits");

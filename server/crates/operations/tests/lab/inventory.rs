@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
-use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::{ClusterRecord, MemberView};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
@@ -37,6 +37,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct FakeInventory {
     pub hosts: Vec<(HostSummary, Target)>,
     pub cluster: Mutex<Option<ClusterRecord>>,
+    pub members: Vec<MemberView>,
     pub snapshot: Mutex<Option<(Snapshot, PathBuf)>>,
     pub tasks: Mutex<Vec<HostTask>>,
     pub proven: Mutex<BTreeMap<String, Vec<ProvenSet>>>,
@@ -88,6 +89,9 @@ impl ClusterStore for FakeInventory {
     }
     async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
         Ok(locked(&self.cluster).iter().cloned().collect())
+    }
+    fn last_known_members(&self, _id: &ClusterId) -> Vec<MemberView> {
+        self.members.clone()
     }
     async fn cluster_name_exists(&self, _name: &str) -> Result<bool, StoreError> {
         Ok(false)
