@@ -158,6 +158,12 @@ incidents! {
         fix: "start_members",
         ..NO_QUORUM
     };
+    soak_crash_loop_of_all_members_is_a_loss_of_quorum: Incident {
+        fault: "drop_in Restart=always RestartSec=5; echo 'name: [' >>$conf; restart",
+        evidence: "is not valid YAML",
+        fix: REVERT,
+        ..NO_QUORUM
+    };
     soak_disabled_unit_is_enabled: Incident {
         fault: "systemctl disable etcd",
         evidence: "etcd.service is disabled",

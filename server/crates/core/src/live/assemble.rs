@@ -148,7 +148,7 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
     let tolerance = tolerance(&members, leader, context);
     let alarms = alarm_messages(&members, leader).unwrap_or_else(|| previous.map_or(Vec::new(), |p| p.alarms.clone()));
     let has_unseen_quorum = !tolerance.has_quorum() && previous.is_some_and(|before| still_commits(before, &members));
-    let mut view = ClusterView {
+    ClusterView {
         id: ClusterId::clone(&context.record.id),
         name: context.record.name.clone(),
         seq: JsonU64(previous.map_or(1, |p| p.seq.0 + 1)),
@@ -171,11 +171,14 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
         loss: None,
         tick_millis: 0,
         notes: ClusterNotes::default(),
-    };
-    if view.health_reason() == HealthReason::NoQuorum {
-        view.no_quorum_since.get_or_insert(context.leaderless_since.unwrap_or(context.taken_at));
     }
-    view
+}
+
+/// Records when quorum was lost. The members' verdicts are part of the evidence, so this follows `judge`.
+pub fn date_quorum_loss(view: &mut ClusterView, leaderless_since: Option<Timestamp>) {
+    if view.health_reason() == HealthReason::NoQuorum {
+        view.no_quorum_since.get_or_insert(leaderless_since.unwrap_or(view.taken_at));
+    }
 }
 
 /// Whether a member has committed entries since the console lost sight of a quorum, and still has a leader. A leader

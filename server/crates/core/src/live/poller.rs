@@ -9,7 +9,9 @@ mod metrics;
 mod tests;
 mod witnesses;
 
-use super::assemble::{KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, leader};
+use super::assemble::{
+    KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, date_quorum_loss, leader,
+};
 use super::events::{events_between, has_polled_members, is_term_lagging};
 use super::hub::Hub;
 use super::link::MemberLink;
@@ -527,6 +529,7 @@ impl Poller {
         (view.notes, view.unfenced) = (inputs.notes, inputs.unfenced);
         (view.hazards, view.loss) = (inputs.hazards, inputs.loss);
         view.judge(self.previous.as_deref(), &self.witnesses.evidence(&view), &inputs.assessment);
+        date_quorum_loss(&mut view, self.leaderless_since);
         view.quota = self.sampler.lock().quota(view.quota, view.members.iter().map(|member| member.id));
         self.list.applied = min_applied_index(self.list.applied, &view);
         self.leadership = Leadership::updated(self.leadership, view.leader, self.leaderless_since.is_some(), taken_at);

@@ -143,7 +143,7 @@ impl ClusterView {
             return false;
         }
 
-        let stopped = |m: &&MemberView| m.is_stopped(self.taken_at);
+        let stopped = |m: &&MemberView| m.is_stopped(self.taken_at) || m.is_in_crash_loop(self.taken_at);
         let possibly_running = self.tolerance.voters.saturating_sub(self.voters().filter(stopped).count());
         let leaderless = self.leader.is_none() && self.reachable_voter_count() > 0;
         leaderless || possibly_running < self.tolerance.quorum || self.reachable_voter_count() == self.tolerance.voters

@@ -229,8 +229,18 @@ impl MemberView {
 
     /// Whether the member's host has just reported that etcd is not running.
     pub fn is_stopped(&self, now: Timestamp) -> bool {
-        let unit = self.unit.as_ref().filter(|unit| now.since(unit.taken_at) < MAX_UNIT_AGE_MILLIS);
-        self.poll_failed() && unit.is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"))
+        matches!(self.unit_state_while_silent(now), Some("inactive" | "failed"))
+    }
+
+    /// Whether systemd keeps starting a member that an inspection found down. With `Restart=always` and a delay, such
+    /// a unit never becomes `failed`.
+    pub(super) fn is_in_crash_loop(&self, now: Timestamp) -> bool {
+        self.verdict.state == VerdictState::Broken && self.unit_state_while_silent(now) == Some("activating")
+    }
+
+    fn unit_state_while_silent(&self, now: Timestamp) -> Option<&str> {
+        let unit = self.unit.as_ref()?;
+        (self.poll_failed() && now.since(unit.taken_at) < MAX_UNIT_AGE_MILLIS).then_some(unit.active.as_str())
     }
 }
 

@@ -93,7 +93,8 @@ impl ViewFixture {
             leadership: self.lead,
             taken_at: at,
         };
-        let view = assemble(&context, self.view.as_ref());
+        let mut view = assemble(&context, self.view.as_ref());
+        date_quorum_loss(&mut view, self.leaderless_since);
         self.lead = Leadership::updated(self.lead, view.leader, self.leaderless_since.is_some(), at);
         self.leaderless_since = if view.leader.is_some() { None } else { self.leaderless_since.or(Some(at)) };
         self.view = Some(view.clone());

@@ -2,7 +2,7 @@
 
 use super::VerdictState::{Away, Broken, Lost, Unknown, Working, WorkingUnreachable};
 use super::*;
-use crate::clusters::{NOT_POLLED, UnitState};
+use crate::clusters::{HealthReason, NOT_POLLED, UnitState};
 use crate::fixtures;
 
 const LOST_MILLIS: i64 = 600_000;
@@ -234,4 +234,24 @@ fn member_that_responds_is_not_stopped_whatever_its_unit_showed() {
     member.unit = Some(UnitState { active: "inactive".into(), enabled: true, taken_at: Timestamp(0) });
 
     assert!(!member.is_stopped(Timestamp(0)));
+}
+
+#[test]
+fn majority_in_a_crash_loop_has_no_quorum_once_its_hosts_confirm_the_failure() {
+    for (active, broken, expected) in [
+        ("activating", &["m1", "m2"][..], HealthReason::NoQuorum),
+        ("activating", &["m1"], HealthReason::Unreachable),
+        ("activating", &[], HealthReason::Unreachable),
+        // These members have started since the inspection, or serve another cluster.
+        ("active", &["m1", "m2"], HealthReason::Unreachable),
+    ] {
+        let mut view = fixtures::cluster_with_voters(3, 0);
+        for member in &mut view.members {
+            member.unit = Some(UnitState { active: active.into(), enabled: true, taken_at: Timestamp(0) });
+        }
+        let assessment = Assessment { broken: broken.iter().map(|&name| name.into()).collect(), ..Default::default() };
+
+        assert_eq!(judged(&view, 0, &[], &assessment).health_reason(), expected, "{active}, {broken:?}");
+        assert_eq!(judged(&view, 45_000, &[], &assessment).health_reason(), HealthReason::Unreachable, "outdated");
+    }
 }
