@@ -9,8 +9,11 @@ import { fileURLToPath } from "node:url";
 const SCRIPT = fileURLToPath(new URL("../lab/lab.sh", import.meta.url));
 export const DIR = process.env.LAB_DIR ?? "/var/lib/quorate-lab";
 
+/** This machine's address on the lab's network. */
+export const BRIDGE = "10.77.0.1";
+
 /** Base of the download URL of the lab's etcd releases. */
-export const MIRROR = "http://10.77.0.1:8000";
+export const MIRROR = `http://${BRIDGE}:8000`;
 
 /** Address of lab host `number`. */
 export const addressOf = (number) => `10.77.0.1${number}`;

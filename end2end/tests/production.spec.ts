@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { Api, BINARY, TOP, createToken } from "../lib/console.mjs";
-import { onHost, writeOnHost } from "../lib/lab.mjs";
+import { BRIDGE, onHost, writeOnHost } from "../lib/lab.mjs";
 import { Patroni } from "../lib/patroni.mjs";
 import { type LabHost, expect, refusal, test } from "./fixtures";
 import { expectOutcome, fillLogin, live, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
@@ -104,7 +104,7 @@ let s3Process: ReturnType<typeof spawn>;
 const webhook = createServer((_, response) => response.writeHead(200, { connection: "close" }).end());
 
 test.beforeEach(async () => {
-  s3Process = spawn(`${TOP}target/debug/s3-server`);
+  s3Process = spawn(`${TOP}target/debug/s3-server`, [BRIDGE]);
   s3 = JSON.parse(String(await once(s3Process.stdout!, "data")));
   await once(webhook.listen(0, "127.0.0.1"), "listening");
 });
@@ -158,7 +158,7 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
 
   await test.step("backups, a restore drill and alerts", async () => {
     await user.press("Add backup storage");
-    const fields = { "Bucket": s3.bucket, "Endpoint": `http://127.0.0.1:${s3.port}`, "Access key ID": s3.key, "Secret access key": s3.secret };
+    const fields = { "Bucket": s3.bucket, "Endpoint": `http://${BRIDGE}:${s3.port}`, "Access key ID": s3.key, "Secret access key": s3.secret };
     for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value);
     await user.press("Test and save");
     expect(String(await user.download("identity.txt"))).toContain("AGE-SECRET-KEY-");

@@ -4,13 +4,13 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { Api, TOP, addUser, createToken, newPassword } from "../lib/console.mjs";
-import { addressOf } from "../lib/lab.mjs";
+import { BRIDGE, addressOf } from "../lib/lab.mjs";
 import { expect, test } from "./fixtures";
 import { fillLogin, live, open, shotsWideAndNarrow } from "./steps";
 
 test("primary buttons set up backups, a drill and alerts, and the list folds away @soak", async ({ page, freshConsole: server, cluster }) => {
   test.setTimeout(240_000);
-  const s3Process = spawn(`${TOP}target/debug/s3-server`);
+  const s3Process = spawn(`${TOP}target/debug/s3-server`, [BRIDGE]);
   const s3 = JSON.parse(String(await once(s3Process.stdout!, "data")));
   const webhook = createServer((_, response) => response.end()).listen(0, "127.0.0.1").unref();
   await once(webhook, "listening");
@@ -36,7 +36,7 @@ test("primary buttons set up backups, a drill and alerts, and the list folds awa
     await shotsWideAndNarrow(page, "readiness-first");
 
     await press("Add backup storage");
-    const fields = { "Bucket": s3.bucket, "Endpoint": `http://127.0.0.1:${s3.port}`, "Access key ID": s3.key, "Secret access key": s3.secret };
+    const fields = { "Bucket": s3.bucket, "Endpoint": `http://${BRIDGE}:${s3.port}`, "Access key ID": s3.key, "Secret access key": s3.secret };
     for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value);
     for (const label of ["Test and save", "Download identity.txt", "Mark all as saved", "Run restore drill", "Add channel"]) await press(label);
     await dialog.getByLabel("Name", { exact: true }).fill("pager");

@@ -40,7 +40,7 @@ async fn operator_marks_a_step_as_not_needed_and_reverses_that_with_audit_record
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backup_and_restore_steps_complete_with_one_call_each_and_authentication_is_noticed() {
+async fn backups_and_a_drill_start_with_one_call_each_and_authentication_is_noticed() {
     let (app, etcd, s3) = tokio::join!(App::with_users(), EtcdCluster::start(1), Server::start());
     let (api, admin) = (app.api_as(Role::Admin, true).await, app.logged_in("admin").await);
     let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
@@ -51,7 +51,12 @@ async fn backup_and_restore_steps_complete_with_one_call_each_and_authentication
     let vault = api.post("/vaults", storage).await["id"].clone();
 
     assert_eq!(admin.call("back_up_to", json!({"id": id, "vault": vault})).await, StatusCode::OK);
-    wait_for_status(&api, &id, "backups", "done").await;
+    // A bucket on loopback may be on the console's own disk.
+    wait_for_status(&api, &id, "backups", "unknown").await;
+    until(Duration::from_secs(60), "a snapshot in the bucket", async || {
+        api.get("/snapshots?state=good").await.items().any(|snapshot| snapshot["vault"] == vault)
+    })
+    .await;
     assert_eq!(admin.call("test_restore", json!({"id": id})).await, StatusCode::OK);
     wait_for_status(&api, &id, "restore_test", "done").await;
     let schedules = api.get(&format!("/clusters/{id}/schedules")).await;

@@ -37,6 +37,8 @@ pub struct Requirements {
     pub session_token: Option<&'static str>,
     /// Uploads need a checksum header, as in a bucket with Object Lock retention.
     pub object_lock: bool,
+    /// Listen on this IP address instead of loopback.
+    pub address: Option<String>,
 }
 
 impl Requirements {
@@ -93,6 +95,7 @@ impl Server {
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("a file system"));
         service.set_auth(SimpleAuth::from_single(ACCESS_KEY_ID, SECRET_ACCESS_KEY));
         let (store, tls) = (service.build(), requirements.tls.as_ref().map(tls_acceptor));
+        let address = requirements.address.clone().unwrap_or_else(|| "127.0.0.1".into());
         let requirements = Arc::new(requirements);
         let requests = Arc::new(Mutex::new(Vec::new()));
         let log = requests.clone();
@@ -141,7 +144,7 @@ impl Server {
                 };
             }
         };
-        let listener = Listener::start("127.0.0.1:0", serve).await;
+        let listener = Listener::start((address, 0), serve).await;
         Self { address: listener.address, root, requests, deletes, archived, _listener: listener }
     }
 

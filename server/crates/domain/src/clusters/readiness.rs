@@ -274,8 +274,8 @@ impl Readiness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoragePlace {
     DataDirectory,
-    /// Another directory of the console's machine, which may be a network mount.
-    Directory,
+    /// Another directory or a loopback address of the console's machine, which may be a network mount or a proxy.
+    Unknown,
     Bucket,
 }
 

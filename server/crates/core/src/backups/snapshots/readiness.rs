@@ -7,8 +7,10 @@ use quorate_domain::backups::snapshots::{
     BackupFacts, BackupHealth, NewDrill, NewSchedule, Schedule, Snapshot, VaultLocation, default_drill_cron,
 };
 use quorate_domain::clusters::readiness::{Storage, StoragePlace};
+use quorate_domain::names::{is_loopback, is_wildcard};
 use quorate_domain::{ClusterId, VaultId};
 use std::collections::{HashMap, HashSet};
+use url::Url;
 
 pub(crate) struct BackupReadiness {
     pub storage: Vec<Storage>,
@@ -29,11 +31,11 @@ impl Backups {
             None => self.all_backup_facts().await?,
         };
         let storage = self.storage_places().await?;
-        let directories = storage.iter().filter(|storage| storage.place != StoragePlace::Bucket);
-        let directories: Vec<VaultId> = directories.map(|storage| storage.id.clone()).collect();
-        let in_bucket = match directories.len() == storage.len() {
+        let local = storage.iter().filter(|storage| storage.place != StoragePlace::Bucket);
+        let local: Vec<VaultId> = local.map(|storage| storage.id.clone()).collect();
+        let in_bucket = match local.len() == storage.len() {
             true => Vec::new(),
-            false => self.store.newest_backups(cluster, &directories).await?,
+            false => self.store.newest_backups(cluster, &local).await?,
         };
 
         let healths = self.healths_of(&facts);
@@ -52,9 +54,9 @@ impl Backups {
         let mut storage = Vec::new();
         for vault in self.store.vault_statuses().await? {
             let place = match &vault.location {
-                VaultLocation::S3 { .. } => StoragePlace::Bucket,
-                location if self.is_outside_data_directory(location) => StoragePlace::Directory,
-                VaultLocation::Local { .. } => StoragePlace::DataDirectory,
+                VaultLocation::S3 { endpoint, .. } if !is_on_loopback(endpoint) => StoragePlace::Bucket,
+                location if self.is_outside_data_directory(location) => StoragePlace::Unknown,
+                _ => StoragePlace::DataDirectory,
             };
             storage.push(Storage { id: vault.id, name: vault.name, place, is_available: vault.unavailable.is_none() });
         }
@@ -123,5 +125,26 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.update_schedule(&Schedule { next_at: Some(before_jitter), ..schedule }).await?;
         Ok(tx.commit().await?)
+    }
+}
+
+fn is_on_loopback(endpoint: &str) -> bool {
+    let Ok(url) = Url::parse(endpoint) else { return false };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    is_loopback(host) || is_wildcard(host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_on_loopback;
+
+    #[test]
+    fn loopback_endpoints_are_recognized_with_and_without_a_port() {
+        for endpoint in ["http://127.0.0.1:9000", "https://LOCALHOST/", "http://[::1]:9000/", "http://0.0.0.0"] {
+            assert!(is_on_loopback(endpoint), "{endpoint}");
+        }
+        for endpoint in ["", "https://s3.test", "http://10.0.0.1:9000", "https://localhost.s3.test"] {
+            assert!(!is_on_loopback(endpoint), "{endpoint}");
+        }
     }
 }

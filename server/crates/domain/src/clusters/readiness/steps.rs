@@ -275,10 +275,13 @@ fn backups(facts: &ReadinessFacts<'_>) -> Verdict {
         };
     }
 
-    let found = match facts.schedule_to(StoragePlace::Directory) {
+    let found = match facts.schedule_to(StoragePlace::Unknown) {
         Some((_, Storage { name, .. })) => verdict(
             Unknown,
-            format!("Snapshots go to the directory {name}. The console cannot tell whether it is on another machine."),
+            format!(
+                "Snapshots go to the storage {name}, which has a local path or address. The console cannot tell \
+                 whether it is on another machine."
+            ),
         ),
         None if health.scheduled => {
             verdict(Open, "Snapshots stay on the console's machine, and would be lost with it.")

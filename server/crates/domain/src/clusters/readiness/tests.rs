@@ -292,7 +292,7 @@ fn backups_need_a_schedule_to_a_bucket_and_a_snapshot_in_it() {
     let failed = Snapshot { state: SnapshotState::Failed, problem: "access denied".into(), ..fixtures::snapshot() };
     world.backups.latest_attempt = Some(failed);
     assert_eq!(world.step(S::Backups).detail, "The latest snapshot failed: access denied.");
-    world.storage[1].place = StoragePlace::Directory;
+    world.storage[1].place = StoragePlace::Unknown;
     assert_eq!(world.status(S::Backups), Unknown);
 }
 
