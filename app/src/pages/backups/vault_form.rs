@@ -407,8 +407,8 @@ impl VaultForm {
                         label="Size limit (GiB)"
                         name="vault_budget"
                         value=self.budget
-                        hint="Total for all snapshots. A snapshot that would exceed it is not started. Leave empty for \
-                         no limit."
+                        hint="For snapshots and logs. Logs and expired snapshots are deleted to make space. Leave empty \
+                         for no limit."
                         error=self.task.field_error("budget")
                     />
                 </div>

@@ -124,7 +124,7 @@ pub struct Vault {
     /// Location.
     #[serde(rename = "place")]
     pub location: VaultLocation,
-    /// Size limit in bytes for all snapshots; null for no limit.
+    /// Size limit in bytes for all snapshots and logs; null for no limit.
     pub budget: Option<JsonU64>,
     /// Bytes in use, without discovered snapshots.
     pub used: JsonU64,
