@@ -120,6 +120,8 @@ async fn smoke_tls_install_and_a_snapshot_survive_a_power_cut() {
     let snapshot = cluster.start_snapshot().await;
     cluster.env.app.wait_for(&snapshot, |snapshot: &Value| snapshot["state"] == "good").await;
     let file = cluster.env.download(&format!("{snapshot}/file")).await;
+    // The kernel can write the file back at any time, and the next sync of any other file would then save it.
+    cluster.env.lab.pause(&hosts[0]).await;
     cluster.exec(0, "echo unsynced >/srv/control").await;
 
     cluster.env.assert_power_cut_loses_nothing(&hosts).await;
