@@ -413,17 +413,26 @@ async fn lock_token_reaches_no_other_route_of_an_operator() {
     assert_eq!(allowed, ["begin_host_maintenance", "end_host_maintenance"]);
 }
 
-/// Checks the access table for every combination of console role and cluster role.
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
+async fn cluster_role_that_raises_lowers_or_hides_applies_only_to_its_cluster() {
+    let (raised, lowered) = ((Role::Viewer, ClusterRole::Admin), (Role::Admin, ClusterRole::Viewer));
+    assert_access_with_cluster_roles([raised, lowered, (Role::Operator, ClusterRole::None)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_every_cluster_role_applies_to_its_cluster_and_every_console_role_elsewhere() {
+    let pairs = Role::ALL.into_iter().flat_map(|role| ClusterRole::ALL.map(|cluster_role| (role, cluster_role)));
+    assert_access_with_cluster_roles(pairs).await;
+}
+
+/// Checks the access table for each pair of a console role and a cluster role.
+async fn assert_access_with_cluster_roles(pairs: impl IntoIterator<Item = (Role, ClusterRole)>) {
     let app = App::with_users().await;
     app.add_user("second", Role::Admin).await;
     let store = app.open_store().await;
     let client = http_client();
     let cluster: ClusterId = "c-none".parse().expect("id");
-    for (role, cluster_role) in
-        Role::ALL.into_iter().flat_map(|role| ClusterRole::ALL.map(|cluster_role| (role, cluster_role)))
-    {
+    for (role, cluster_role) in pairs {
         let user = app.user_id(role.as_str()).await;
         let mut tx = store.begin().await.expect("transaction");
         tx.set_cluster_roles(&user, &[RoleAssignment { cluster: cluster.clone(), role: cluster_role }])

@@ -100,7 +100,7 @@ async fn status_accepts_a_cluster_name_and_its_exit_code_reports_health() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alert_is_silenced_by_the_code_of_its_finding() {
+async fn soak_alert_is_silenced_by_the_code_of_its_finding() {
     let mut fixture = Fixture::new().await;
     let (ctl, add) = (&fixture.ctl, "silence add orders unreachable --reason planned");
     assert_contains_all(&ctl.run(1, add).await.1, &["no matching finding"]);
@@ -228,7 +228,7 @@ async fn support_bundle_is_saved_and_server_options_are_accepted_but_not_listed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn latest_is_refused_after_a_loss_until_that_is_accepted() {
+async fn soak_latest_is_refused_after_a_loss_until_that_is_accepted() {
     let mut fixture = Fixture::new().await;
     fixture.put_key().await;
     let before = fixture.ctl.json(0, "snapshot save orders").await;

@@ -40,7 +40,7 @@ async fn operator_marks_a_step_as_not_needed_and_reverses_that_with_audit_record
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_and_a_drill_start_with_one_call_each_and_authentication_is_noticed() {
+async fn soak_backups_and_a_drill_start_with_one_call_each_and_authentication_is_noticed() {
     let (app, etcd, s3) = tokio::join!(App::with_users(), EtcdCluster::start(1), Server::start());
     let (api, admin) = (app.api_as(Role::Admin, true).await, app.logged_in("admin").await);
     let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;

@@ -107,7 +107,7 @@ async fn report_shows_each_reader_only_their_part_and_records_no_denial() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn report_names_a_dead_cluster_and_keeps_what_is_known_about_it() {
+async fn soak_report_names_a_dead_cluster_and_keeps_what_is_known_about_it() {
     let (app, mut dead, alive) = tokio::join!(App::with_users(), EtcdCluster::start(1), EtcdCluster::start(1));
     let admin = app.api_as(Role::Admin, true).await;
     let id = admin.adopt("dead", dead.member(0).client_url(), Value::Null).await;
@@ -128,7 +128,7 @@ async fn report_names_a_dead_cluster_and_keeps_what_is_known_about_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn report_sends_no_request_to_a_cluster_without_quorum() {
+async fn soak_report_sends_no_request_to_a_cluster_without_quorum() {
     let (app, mut etcd) = tokio::join!(App::with_users(), EtcdCluster::start(2));
     let admin = app.api_as(Role::Admin, true).await;
     let id = admin.adopt("orders", etcd.member(0).client_url(), Value::Null).await;

@@ -7,7 +7,7 @@ use quorate_testkit::json::ReplyExt;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn exit_status_follows_the_cluster_with_a_viewers_token() {
+async fn soak_exit_status_follows_the_cluster_with_a_viewers_token() {
     let mut fixture = Fixture::new().await;
     let ctl = Ctl { url: fixture.ctl.url.clone(), token: fixture.app.token(Role::Viewer, false).await };
     let (app, api) = (&fixture.app, &fixture.api);

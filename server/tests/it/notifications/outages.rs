@@ -18,7 +18,7 @@ fn outage_messages(receiver: &WebhookReceiver) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_channel_gets_the_firing_alerts_and_renaming_or_removing_the_cluster_does_not_resolve_them() {
+async fn soak_new_channel_gets_the_firing_alerts_and_renaming_or_removing_the_cluster_does_not_resolve_them() {
     let (app, mut etcd) = (App::with_users().await, EtcdCluster::start(1).await);
     let api = app.api_as(Role::Admin, true).await;
     let cluster = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;

@@ -46,7 +46,7 @@ async fn reason(fixture: &Fixture, reader: &Actor, id: &SnapshotId) -> Option<St
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn last_snapshot_with_a_folder_is_held_until_it_is_released_or_30_days_have_passed() {
+async fn soak_last_snapshot_with_a_folder_is_held_until_it_is_released_or_30_days_have_passed() {
     let (fixture, _) = three_applications().await;
     let lease = fixture.etcd.client(0).grant_lease(3600, SETTLE_TIMEOUT).await.unwrap();
     fixture.put_many("/sessions/", 200, PutLease::Id(lease)).await;

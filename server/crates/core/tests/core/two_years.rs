@@ -167,7 +167,7 @@ impl World {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_always_has_a_recent_backup_or_a_critical_finding() {
+async fn soak_cluster_always_has_a_recent_backup_or_a_critical_finding() {
     let mut random = StdRng::seed_from_u64(std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()));
     let mut events = vec![Event::Downtime(200, 0), Event::Downtime(3, -3 * DAY)];
     for error in [2 * HOUR, 395 * DAY, -2 * HOUR, -3650 * DAY] {

@@ -64,7 +64,7 @@ async fn soak_index_matches_etcd_after_churn_compactions_and_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn index_fails_over_when_the_watched_member_is_killed() {
+async fn soak_index_fails_over_when_the_watched_member_is_killed() {
     let mut cluster = EtcdCluster::start(3).await;
     write_keys(&cluster.client(1), 1500).await;
     let maintainer = start_live_index(TestIndexSource::from_members(&cluster, &[0, 1, 2])).await;

@@ -51,7 +51,7 @@ async fn log_stays_within_its_size_limit_and_recording_continues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_yields_to_a_snapshot_that_would_exceed_the_size_limit_of_the_storage() {
+async fn soak_log_yields_to_a_snapshot_that_would_exceed_the_size_limit_of_the_storage() {
     let fixture = continuous_backup_fixture().await;
     fixture.pitr_put_large(1).await;
     let size = fixture.wait_for_database_size().await;
