@@ -2,6 +2,7 @@
 
 mod soak;
 mod soak_applications;
+mod soak_clients;
 mod soak_patroni;
 
 use super::cluster::LabCluster;

@@ -67,39 +67,3 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
     patroni.patronictl("resume");
     patroni.assert_primary_uninterrupted().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn plain_http_closes_on_a_plain_client_only_if_that_is_accepted_by_name() {
-    let cluster = LabCluster::adopted("rpm", 3, 3).await;
-    let (app, hosts) = (&cluster.env.app, cluster.env.lab.hosts());
-    let operation = cluster.start_until_waiting("enable_tls").await;
-    cluster.install_client_certificate("new").await;
-
-    // A watch sends a keepalive every ten seconds, unless it is told otherwise.
-    let (address, files) =
-        (&hosts[0].address, "--cacert=/root/new/ca --cert=/root/new/certificate --key=/root/new/key");
-    let plain = format!("--endpoints=http://{address}:2379");
-    let clients =
-        [format!("--endpoints=https://{address}:2379 {files}"), plain.clone(), format!("{plain} --keepalive-time=1h")];
-    for (index, flags) in clients.iter().enumerate() {
-        let is_watching = "until grep -q PUT /root/events; do $etcdctl put /$(hostname) x; sleep 0.2; done";
-        let watch = "systemd-run --quiet -p StandardOutput=file:/root/events $etcdctl watch /$(hostname)";
-        cluster.exec(index, &format!("etcdctl='/root/client/etcdctl.bin {flags}'; {watch}; {is_watching}")).await;
-    }
-
-    let survey = app.get(&format!("/operations/{operation}/clients")).await;
-    let names = [0, 1, 2].map(|index| format!("etcdctl.bin on {} ({})", hosts[index].name, hosts[index].address));
-    let statuses = names.each_ref().map(|name| text(&survey["clients"].find_by("name", name)["status"]));
-    assert_eq!(statuses, ["moved", "not_moved", "unknown"], "{survey}");
-    // The console and etcd's gateway are connected too.
-    assert!(survey["clients"].items().count() == 3 && survey["gaps"] == json!([]), "{survey}");
-
-    let proceed =
-        async |query: &str| app.request(Method::POST, &format!("/operations/{operation}/proceed{query}"), None).await;
-    let (status, refusal) = proceed("").await;
-    assert!(status == StatusCode::CONFLICT && refusal.to_string().contains(&names[1]), "{refusal}");
-    assert_eq!(proceed("?accept=quorum").await.0, StatusCode::UNPROCESSABLE_ENTITY);
-    assert_eq!(proceed("?accept=plain_http_clients").await.0, StatusCode::OK);
-    app.wait_done(&operation, crate::lab::TIMEOUT).await;
-    assert!(app.get("/audit?action=operation.proceed").await.to_string().contains("accepted: plain_http_clients"));
-}

@@ -1,5 +1,5 @@
 # Reports which client connections to this host use TLS. The first argument lists etcd's client ports. The others are the
-# ports of the clients to wait for. Prints a line for each connection that carried data:
+# ports of the clients to wait for. Prints a line for each live connection that carried data:
 #   tls|plain|patroni CLIENT_ADDRESS CLIENT_PORT SERVER_ADDRESS SERVER_PORT
 # Addresses are hexadecimal. No payload is printed or stored, and nothing is sent. Uses no module, so perl-base is enough.
 use strict;
@@ -54,7 +54,7 @@ sub classify {
     return unpack('n', $frame) + 9 <= $length ? 'plain' : undef;
 }
 
-my ($started, %votes) = (time);
+my ($started, %votes, %senders) = (time);
 while ($max_packets > 0 && time - $started < (%awaited ? $max_seconds : $min_seconds)) {
     vec(my $readable = '', fileno $socket, 1) = 1;
     select($readable, undef, undef, 0.25) > 0 or next;
@@ -64,21 +64,25 @@ while ($max_packets > 0 && time - $started < (%awaited ? $max_seconds : $min_sec
     my ($ethertype, $direction) = unpack 'x2 n x6 C', $link;
     my ($from, $to, $segment, $length) = parse_ip($packet, $ethertype) or next;
     next if length $segment < 20;
-    my ($from_port, $to_port, $offset) = unpack 'n n x8 C', $segment;
+    my ($from_port, $to_port, $offset, $flags) = unpack 'n n x8 C C', $segment;
     my $header = 4 * ($offset >> 4);
-    next if length $segment <= $header;
+    next if $flags & 4 || length $segment < $header;    # 4 is RST
 
     # PACKET_HOST is 0, and PACKET_OUTGOING is 4.
     my @ends = $direction == 0 && $is_port{$to_port} ? ($from, $from_port, $to, $to_port)
         : $direction == 4 && $is_port{$from_port} ? ($to, $to_port, $from, $from_port)
         : next;
-    my $kind = classify(substr($segment, $header), $length - $header) or next;
-    $votes{"@ends"}{$kind}++;
-    delete $awaited{$ends[1]};
+    my $kind = classify(substr($segment, $header), $length - $header);
+    $votes{"@ends"}{$kind}++ if $kind;
+    $senders{"@ends"}{$direction} = 1;
+    delete $awaited{$ends[1]} if is_live("@ends");
 }
 
+# After one end has lost power, the other retransmits for minutes. Only a reset answers that.
+sub is_live { $votes{$_[0]} && keys %{ $senders{$_[0]} } == 2 }
+
 # Encrypted bytes can resemble a header by chance, so the majority decides.
-for my $ends (sort keys %votes) {
+for my $ends (sort grep { is_live($_) } keys %votes) {
     my $votes = $votes{$ends};
     my ($kind) = sort { $votes->{$b} <=> $votes->{$a} || $b cmp $a } keys %$votes;
     print "$kind $ends\n";
