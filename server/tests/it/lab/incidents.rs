@@ -231,7 +231,7 @@ incidents! {
         fault: "systemctl stop etcd; mv $data/member /tmp; mount -t tmpfs -o size=300m,uid=etcd,mode=0700 none $data
                 cp -a /tmp/member $data; cat /dev/zero >$data/core.dump || true",
         evidence: "core.dump",
-        manual_fix: "umount /var/lib/etcd; mv /tmp/member /var/lib/etcd",
+        manual_fix: "umount -l /var/lib/etcd; mv /tmp/member /var/lib/etcd",
         fix: "start_members",
         ..MEMBER_DOWN
     };

@@ -47,7 +47,7 @@ async fn soak_missing_volume_is_named_and_only_a_new_disk_allows_a_replacement()
     cluster.run("start_members", start).await;
     assert_recovers().await;
 
-    let new_disk = "systemctl stop etcd; umount /var/lib/etcd; install -d -o etcd -m 700 /srv/new
+    let new_disk = "systemctl stop etcd; umount -l /var/lib/etcd; install -d -o etcd -m 700 /srv/new
         ln -sfn new /srv/device; systemctl restart volume";
     cluster.run_script(1, new_disk).await;
     assert_no_fix("the data disk has changed").await;
@@ -64,7 +64,7 @@ async fn soak_member_that_rejoins_without_its_volume_is_reported_until_that_is_a
     cluster.wait_healthy(3).await;
     cluster.diagnose().await;
     let lose_volume =
-        "systemctl stop etcd; umount /var/lib/etcd; cp -a /srv/volume/member /var/lib/etcd; systemctl start etcd";
+        "systemctl stop etcd; umount -l /var/lib/etcd; cp -a /srv/volume/member /var/lib/etcd; systemctl start etcd";
     let has_finding = async || {
         cluster.wait_healthy(3).await;
         cluster.diagnose().await;

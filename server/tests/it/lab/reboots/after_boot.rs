@@ -97,7 +97,7 @@ async fn soak_old_disk_or_older_data_after_a_boot_keeps_the_lock() {
     assert_contains_all(&cluster.host_call(&ctl, 3, "end", 0).await, &["the data disk has changed"]);
 
     while_stopped(
-        "umount /var/lib/etcd; sed -i s/old/new/ /etc/fstab; systemctl daemon-reload; mount /var/lib/etcd
+        "umount -l /var/lib/etcd; sed -i s/old/new/ /etc/fstab; systemctl daemon-reload; mount /var/lib/etcd
          mv /srv/new/member /srv/current; cp -a /srv/old/member /srv/new",
     )
     .await;
