@@ -4,6 +4,7 @@
 # A Rust test belongs to the first part that matches the start of one of its modules, so no test is in two parts or in none.
 SOAK_MODULES=(
   'alerts=culprits|alerts|notifications|findings'
+  'diagnosis=incidents::(dead_ends|silence|divergence)'
   'incidents=incidents'
   'restores=restore|rescue|new_addresses|drills|undo'
   'backups=point_in_time|snapshot|console_loss'
