@@ -18,11 +18,12 @@ export const MIRROR = `http://${BRIDGE}:8000`;
 /** Address of lab host `number`. */
 export const addressOf = (number) => `10.77.0.1${number}`;
 
+const asRoot = (words) => (process.getuid() === 0 ? words : ["sudo", "-n", ...words]);
+
 function command(args) {
   // The scripts behind `make` name the owner; sudo would drop it.
   const env = [`LAB_DIR=${DIR}`, ...(process.env.LAB_OWNER ? [`LAB_OWNER=${process.env.LAB_OWNER}`] : [])];
-  const words = ["env", ...env, SCRIPT, ...args.map(String)];
-  return process.getuid() === 0 ? words : ["sudo", "-n", ...words];
+  return asRoot(["env", ...env, SCRIPT, ...args.map(String)]);
 }
 
 /** Runs a lab.sh command and returns its output; throws with what it said when it fails. */
@@ -46,6 +47,12 @@ export function labAsync(args) {
 
 /** Runs a shell script on a host, without ssh. */
 export const onHost = (number, script, input) => lab(["exec", number, "sh", "-c", script], input);
+
+/** Starts a server of this machine in a host's network, with the host's address as its argument. */
+export function serveFromHost(number, server) {
+  const [program, ...rest] = asRoot(["nsenter", `--net=/run/netns/lab${number}`, server, addressOf(number)]);
+  return spawn(program, rest);
+}
 
 /** Writes a file on a host, with the options of `install`. Node's standard input is a socket, which /dev/stdin cannot open. */
 export const writeOnHost = (number, path, content, options = "-m 644") => onHost(number, `cat | install -D ${options} /dev/stdin ${path}`, content);

@@ -1,12 +1,12 @@
 // A cluster that was installed by hand, with an old Patroni on top, gets ready for production by its readiness list alone.
 import type { Page } from "@playwright/test";
-import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { Api, BINARY, TOP, createToken } from "../lib/console.mjs";
-import { BRIDGE, onHost, writeOnHost } from "../lib/lab.mjs";
+import { onHost, serveFromHost, writeOnHost } from "../lib/lab.mjs";
 import { Patroni } from "../lib/patroni.mjs";
 import { type LabHost, expect, refusal, test } from "./fixtures";
 import { expectOutcome, fillLogin, live, open, reauthenticate, shots, shotsWideAndNarrow } from "./steps";
@@ -100,11 +100,11 @@ function installByHand(hosts: LabHost[]) {
 }
 
 let s3: { port: number; bucket: string; key: string; secret: string };
-let s3Process: ReturnType<typeof spawn>;
+let s3Process: ChildProcess;
 const webhook = createServer((_, response) => response.writeHead(200, { connection: "close" }).end());
 
-test.beforeEach(async () => {
-  s3Process = spawn(`${TOP}target/debug/s3-server`, [BRIDGE]);
+test.beforeEach(async ({ wipedHosts }) => {
+  s3Process = serveFromHost(wipedHosts[2].number, `${TOP}target/debug/s3-server`);
   s3 = JSON.parse(String(await once(s3Process.stdout!, "data")));
   await once(webhook.listen(0, "127.0.0.1"), "listening");
 });
@@ -158,7 +158,7 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
 
   await test.step("backups, a restore drill and alerts", async () => {
     await user.press("Add backup storage");
-    const fields = { "Bucket": s3.bucket, "Endpoint": `http://${BRIDGE}:${s3.port}`, "Access key ID": s3.key, "Secret access key": s3.secret };
+    const fields = { "Bucket": s3.bucket, "Endpoint": `http://${third.address}:${s3.port}`, "Access key ID": s3.key, "Secret access key": s3.secret };
     for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value);
     await user.press("Test and save");
     expect(String(await user.download("identity.txt"))).toContain("AGE-SECRET-KEY-");

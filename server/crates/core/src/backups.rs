@@ -5,6 +5,7 @@ mod continuous;
 pub mod drills;
 mod gate;
 mod losses;
+mod own_machine;
 mod protection;
 mod recovery_sheet;
 pub(crate) mod restore_marker;
@@ -33,6 +34,7 @@ area! {
         temp_etcds: temporary_etcd::TemporaryEtcdState,
         recorders: continuous::Recorders,
         protection: protection::Protection,
+        own_machine: own_machine::OwnMachine,
     }
 }
 

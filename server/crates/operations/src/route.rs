@@ -66,7 +66,7 @@ pub(crate) async fn is_resolvable(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok() || !lookup(address).await.is_empty()
 }
 
-pub(crate) async fn lookup(name: &str) -> Vec<String> {
+pub async fn lookup(name: &str) -> Vec<String> {
     let addresses = timeout(LOOKUP_TIMEOUT, lookup_host((name.to_owned(), 0))).await.ok().and_then(Result::ok);
     addresses.into_iter().flatten().map(|address| address.ip().to_string()).collect()
 }

@@ -274,7 +274,7 @@ impl Readiness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoragePlace {
     DataDirectory,
-    /// Another directory or a loopback address of the console's machine, which may be a network mount or a proxy.
+    /// Another directory or an address of the console's machine, which may be a network mount or a proxy.
     Unknown,
     Bucket,
 }

@@ -7,10 +7,8 @@ use quorate_domain::backups::snapshots::{
     BackupFacts, BackupHealth, NewDrill, NewSchedule, Schedule, Snapshot, VaultLocation, default_drill_cron,
 };
 use quorate_domain::clusters::readiness::{Storage, StoragePlace};
-use quorate_domain::names::{is_loopback, is_wildcard};
 use quorate_domain::{ClusterId, VaultId};
 use std::collections::{HashMap, HashSet};
-use url::Url;
 
 pub(crate) struct BackupReadiness {
     pub storage: Vec<Storage>,
@@ -54,7 +52,7 @@ impl Backups {
         let mut storage = Vec::new();
         for vault in self.store.vault_statuses().await? {
             let place = match &vault.location {
-                VaultLocation::S3 { endpoint, .. } if !is_on_loopback(endpoint) => StoragePlace::Bucket,
+                VaultLocation::S3 { endpoint, .. } if !self.own_machine.serves(endpoint).await => StoragePlace::Bucket,
                 location if self.is_outside_data_directory(location) => StoragePlace::Unknown,
                 _ => StoragePlace::DataDirectory,
             };
@@ -125,26 +123,5 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.update_schedule(&Schedule { next_at: Some(before_jitter), ..schedule }).await?;
         Ok(tx.commit().await?)
-    }
-}
-
-fn is_on_loopback(endpoint: &str) -> bool {
-    let Ok(url) = Url::parse(endpoint) else { return false };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    is_loopback(host) || is_wildcard(host)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_on_loopback;
-
-    #[test]
-    fn loopback_endpoints_are_recognized_with_and_without_a_port() {
-        for endpoint in ["http://127.0.0.1:9000", "https://LOCALHOST/", "http://[::1]:9000/", "http://0.0.0.0"] {
-            assert!(is_on_loopback(endpoint), "{endpoint}");
-        }
-        for endpoint in ["", "https://s3.test", "http://10.0.0.1:9000", "https://localhost.s3.test"] {
-            assert!(!is_on_loopback(endpoint), "{endpoint}");
-        }
     }
 }
