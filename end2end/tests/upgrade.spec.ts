@@ -10,13 +10,13 @@ test("an upgrade to 3.7 is planned through the intermediate releases", async ({ 
   await page.getByRole("link", { name: "Upgrade etcd…" }).click();
   await expect(page.getByText("demo runs etcd 3.5.16.")).toBeVisible();
   const target = page.getByLabel("Target version");
-  await expect(target).toHaveValue("3.5.36");
+  await expect(target).toHaveValue("3.5.37");
   await target.selectOption("other");
   await page.getByLabel("Other version").fill("3.7");
   await page.getByRole("button", { name: "Review the plan" }).click();
   await expect(page.getByText("Invalid version “3.7”")).toBeVisible();
 
-  await target.selectOption("3.7.4");
+  await page.getByLabel("Other version").fill("3.7.4");
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "upgrade-form");
   await page.getByRole("button", { name: "Review the plan" }).click();

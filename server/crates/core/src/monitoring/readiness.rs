@@ -10,7 +10,7 @@ use quorate_domain::clusters::readiness::{Probed, Readiness, ReadinessFacts, Ste
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::etcd::auth::EtcdAuth;
 use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
-use quorate_domain::monitoring::findings::FindingSettings;
+use quorate_domain::monitoring::findings::{FindingSettings, release_list_finding};
 use quorate_domain::{ClusterId, Timestamp};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -78,6 +78,8 @@ impl Monitoring {
             records.iter().map(|record| evaluator.settings.get(&record.id).cloned().unwrap_or_default()).collect()
         };
 
+        let is_release_list_outdated =
+            self.config.report_old_release_list && release_list_finding(self.backups.now()).is_some();
         let list = |(record, settings): (&ClusterRecord, &FindingSettings)| {
             let id = &record.id;
             let (view, patroni) = (self.clusters.latest_view(id).ok()?, self.clusters.known_patroni(id));
@@ -106,6 +108,7 @@ impl Monitoring {
                     ..probed
                 },
                 has_auto_reclaim: *has_auto_reclaim,
+                is_release_list_outdated,
                 now: self.backups.now(),
             }))
         };

@@ -325,6 +325,8 @@ pub struct ReadinessFacts<'a> {
     pub patroni: Option<&'a [PatroniCluster]>,
     pub probed: Probed,
     pub has_auto_reclaim: bool,
+    /// Whether the finding `release_list_outdated` holds.
+    pub is_release_list_outdated: bool,
     /// The time of the clock that dates backups.
     pub now: Timestamp,
 }

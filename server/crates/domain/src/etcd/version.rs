@@ -228,11 +228,11 @@ pub enum IssueSeverity {
 }
 
 /// The date of the etcd changelogs from which [`LATEST_RELEASES`] and the known issues were taken.
-pub const RELEASE_DATA_DATE: &str = "2026-11-14";
+pub const RELEASE_DATA_DATE: &str = "2026-12-28";
 
 /// The latest known release of each minor version, oldest first.
 pub const LATEST_RELEASES: [Version; 4] =
-    [Version::new(3, 4, 45), Version::new(3, 5, 36), Version::new(3, 6, 17), Version::new(3, 7, 4)];
+    [Version::new(3, 4, 45), Version::new(3, 5, 37), Version::new(3, 6, 18), Version::new(3, 7, 5)];
 
 /// The versions that the install wizard offers, the default first. Other versions can be entered.
 pub const OFFERED_VERSIONS: [Version; 7] = [
@@ -265,10 +265,13 @@ const DEFRAG_CRASH_ISSUE: &str = "A crash during defragmentation can cause incon
 const DEFRAG_SNAPSHOT_ISSUE: &str =
     "A member that receives a Raft snapshot during defragmentation can corrupt its data (fixed in 3.5.23 and 3.6.5)";
 
-const BYPASS_ISSUES: [&str; 3] = [
+const BYPASS_ISSUES: [&str; 5] = [
     "Authentication bypass, CVE-2026-33413 (fixed in 3.5.28 and 3.6.9)",
     "Authentication bypass, CVE-2026-44283 (fixed in 3.5.30 and 3.6.11)",
     "A user who may read one key can watch all keys that follow it (fixed in 3.5.33, 3.6.14 and 3.7.1)",
+    "A NOSPACE or CORRUPT alarm turns off authorization checks (fixed in 3.5.36)",
+    "A user with access to one key can reach all keys that follow it with an empty range_end (fixed in 3.5.37, 3.6.18 \
+     and 3.7.5)",
 ];
 
 /// A minor version of etcd 3 and its affected patch releases.
@@ -287,8 +290,14 @@ const ISSUES: &[(IssueSeverity, &[AffectedPatches], &str)] = &[
     (IssueSeverity::Avoid, &[(5, 0..28), (6, 0..9)], BYPASS_ISSUES[0]),
     (IssueSeverity::Avoid, &[(5, 0..30), (6, 0..11)], BYPASS_ISSUES[1]),
     (IssueSeverity::Avoid, &[(5, 0..33), (6, 0..14), (7, 0..1)], BYPASS_ISSUES[2]),
+    (IssueSeverity::Avoid, &[(5, 0..36)], BYPASS_ISSUES[3]),
+    (IssueSeverity::Avoid, &[(5, 0..37), (6, 0..18), (7, 0..5)], BYPASS_ISSUES[4]),
     (IssueSeverity::Avoid, &[(7, 0..4)],
         "A member can panic at startup on WAL entries that an older release wrote (fixed in 3.7.4)"),
+    // Only a note while no upgrade can fix it.
+    (IssueSeverity::Note, &[(5, 0..38), (6, 0..19), (7, 0..6)],
+        "With client certificate authentication, a gRPC gateway request without an Accept header acts as the user in \
+         the gateway's own certificate (the fix is not released yet)"),
     (IssueSeverity::Note, &[(5, 0..22), (6, 0..1)],
         "--force-new-cluster can leave old members behind (fixed in 3.5.22 and 3.6.1)"),
     (IssueSeverity::Note, &[(5, 0..25), (6, 0..6)],
@@ -391,15 +400,17 @@ mod tests {
         let has_issue =
             |text, minor, patch| Version::new(3, minor, patch).known_issues().iter().any(|m| m.text.contains(text));
         let fixes = [("corrupt", 5, 23), ("corrupt", 6, 5), ("watch", 5, 33), ("watch", 6, 14), ("watch", 7, 1)];
-        for (text, minor, fixed) in fixes {
+        let later = [("NOSPACE", 5, 36), ("range_end", 5, 37), ("range_end", 6, 18), ("range_end", 7, 5)];
+        for (text, minor, fixed) in fixes.into_iter().chain(later) {
             assert!(has_issue(text, minor, fixed - 1) && !has_issue(text, minor, fixed), "{text} in 3.{minor}.{fixed}");
         }
         assert!(ISSUES.is_sorted_by_key(|(severity, ..)| Reverse(*severity)));
     }
 
     #[test]
-    fn latest_releases_have_no_known_issues_but_end_of_life_and_unknown_releases_are_flagged() {
-        assert!(LATEST_RELEASES[1..].iter().all(|newest| newest.known_issues().is_empty()));
+    fn latest_releases_have_no_serious_issues_but_end_of_life_and_unknown_releases_are_flagged() {
+        let mut issues = LATEST_RELEASES[1..].iter().flat_map(|newest| newest.known_issues());
+        assert!(issues.all(|issue| issue.severity == IssueSeverity::Note));
         assert_eq!(LATEST_RELEASES[0].known_issues(), [END_OF_LIFE]);
         assert_eq!(Version::new(3, 5, 99).known_issues(), [UNKNOWN_RELEASE]);
         for unknown in [Version::new(3, 8, 0), Version::new(4, 5, 1)] {
@@ -418,7 +429,8 @@ mod tests {
     fn only_a_bypass_that_the_running_release_lacks_is_added() {
         let added =
             |from: &str, to: &str| to.parse::<Version>().unwrap().bypasses_added_to(from.parse().unwrap()).len();
-        assert_eq!([added("3.5.36", "3.6.4"), added("3.6.17", "3.5.30"), added("3.5.28", "3.6.4")], [3, 1, 1]);
+        assert_eq!([added("3.5.36", "3.6.4"), added("3.6.17", "3.5.30"), added("3.5.28", "3.6.4")], [3, 2, 1]);
+        assert_eq!(added("3.5.37", "3.6.17"), 1);
         assert_eq!([added("3.5.16", "3.6.4"), added("3.5.36", "3.6.17"), added("3.4.45", "3.5.16")], [0; 3]);
     }
 }

@@ -376,11 +376,11 @@ mod tests {
     }
 
     #[test]
-    fn required_parameters_give_tls_a_daily_snapshot_and_a_release_without_known_issues() {
+    fn required_parameters_give_tls_a_daily_snapshot_and_the_latest_patch_release() {
         let params: InstallParams = serde_json::from_str(r#"{"name":"demo","members":[]}"#).expect("defaults");
         assert_eq!(params, InstallParams::new("demo", Vec::new()));
         assert_eq!((params.scheme(), params.daily_backup), (Scheme::Https, true));
-        assert_eq!((params.version().major_minor(), params.version().known_issues()), ((3, 5), Vec::new()));
+        assert_eq!(Some(params.version()), Version::new(3, 5, 0).latest_patch());
     }
 
     #[test]

@@ -94,7 +94,10 @@ fn build_plan(
     let mut plan = empty_plan(kind, context, params)?;
     let path: Vec<String> = [from].iter().chain(&releases.path).map(Version::to_string).collect();
     plan.checks.push(Check::new("path", "", Verdict::Pass, path.join(" → "), ""));
-    let issue_texts: Vec<&str> = params.version.known_issues().iter().map(|issue| issue.text).collect();
+    // No choice of a patch release avoids the issues of the latest one.
+    let unavoidable = params.version.latest_patch().map(Version::known_issues).unwrap_or_default();
+    let issues = params.version.known_issues().into_iter().filter(|issue| !unavoidable.contains(issue));
+    let issue_texts: Vec<&str> = issues.map(|issue| issue.text).collect();
     if !issue_texts.is_empty() {
         let (subject, advice) = (format!("etcd {}", params.version), "Prefer the newest release of a supported line");
         plan.checks.push(Check::new("known_issues", subject, Verdict::Warn, issue_texts.join(". "), advice));

@@ -2,14 +2,24 @@
 //! added manually.
 //!
 //! Source: `etcd_binary_checksums` in roles/kubespray_defaults/vars/main/checksums.yml of kubernetes-sigs/kubespray,
-//! commit of 2026-08-21, which takes them from etcd's own SHA256SUMS. Those of 3.5.33 and 3.6.14 (amd64) were confirmed
+//! commit of 2027-01-01, which takes them from etcd's own SHA256SUMS. Those of 3.5.33 and 3.6.14 (amd64) were confirmed
 //! in independent repositories.
 
 use quorate_domain::etcd::version::Version;
 
 /// Version, digest for amd64, digest for arm64; newest first.
 #[rustfmt::skip]
-pub(super) const DIGESTS: [(Version, &str, &str); 40] = [
+pub(super) const DIGESTS: [(Version, &str, &str); 54] = [
+    (Version::new(3, 7, 5), "c94423a71b2fd7ce4f291968ae7d7bc76194ee16b99d2d8a83001f25f64712b4", "f213bf7cad661ff125d07dae8f9453425861a214e27946eab7d71babba20b9db"),
+    (Version::new(3, 7, 4), "a0d47d07d081c12611fe69dc81a16ae8dd758401c0fe3a83d508823a1dac558e", "3f5d12a3b4119141bd5bc80a0a895100d049d6c85a2c76b1bb767204a899024a"),
+    (Version::new(3, 7, 3), "5dfa9cc3b3ce3b4b491fbcc2057d3daa166bcc6676f743fcd20f8e5760cb9775", "ce4c08f5f43d99f0d1993552ce2906829c0366077a97e5e52529337f151a29fb"),
+    (Version::new(3, 7, 2), "3a3679bc51a4ee9d30bccea1da7cd4fe62c6fc1d2ca1255068d2c53bf3026135", "5e3ff99d428fabfcefdc95348f6560d1efe835f7b2d1ab3334fe0831076966b7"),
+    (Version::new(3, 7, 1), "e8cd3fa8064c98137c5dbd78b76f969417ace84efb83c481041d7a52ffdd8fb9", "d7e25e08f694b6ed7792fc7b7a891fe2c3f3d3dccfe2f3bfdb1547b0eb75b6da"),
+    (Version::new(3, 7, 0), "b05cb07f5686dab8f9cdab89986b44f0dd24aaf5c627176aff325e21fa56f9f0", "e61a0954fe6a3003ee20f45e773e12e15c58323ea485deb8a55d065170cdafe8"),
+    (Version::new(3, 6, 18), "3482439e0971c6f538b477356fc86825c3a792d2a8d5e67b15550b552e35f3cb", "99804bec39d07ab315e28e37c0428d6da995908d81b8a21a5cfd91b2f3a5c577"),
+    (Version::new(3, 6, 17), "5c6365e03d0c81f605458f3f9a115f6daaebca08d1fb42d3ab0f1a38fd30909c", "cb49ad3c3a722957c8ddfd77870539f7db89d00c2a970c014dead2cb62792814"),
+    (Version::new(3, 6, 16), "c8c0d96d8292ef085deabbf735e9561d3d396768e4d606df005aa25964f21911", "ad756ff27ba21e3488cfb84d00f3f4ad8d9b60a93e20f5be5b230a4aab1dc053"),
+    (Version::new(3, 6, 15), "b51d86e6bff2168de5ba8cd631c0fe6c785c7a1b32b083079f5677d6b7e2772c", "567d9b8fa9e75b349600d2b64ef9bf6bc6d512cea75a2ce1c39b1b3046131244"),
     (Version::new(3, 6, 14), "ffe840ff9295808e88cce2794a18a5ac87f12a5203c8314d0bf6aa119b41bac5", "fa1b80565ee6fc2df1ae6f57a508b221f3ecc7d591c317c581cd8281b0842b3e"),
     (Version::new(3, 6, 13), "b4928654aed84d90952620c7144555e4186d795e1e7414e65fe0cf6265fd0465", "5ab53ff70301fa9d782fa4b59fdfc1fae49ffdf427a0afb3cd313a93449800fc"),
     (Version::new(3, 6, 12), "d2564bb50b58e52fbaf3bde4a9561a1d04e20cdc761f795580e4d615d5d41355", "147afc710e164fa342ad8561bcca8903f3913bd9fb9ae0c83c857b1d868189cc"),
@@ -25,6 +35,10 @@ pub(super) const DIGESTS: [(Version, &str, &str); 40] = [
     (Version::new(3, 6, 2), "4b5d55d61e2218fab7c1cc1c00b341c469159ecde8cedd575fa858683f67e9f4", "79d0a2488967aa07ecfde79158b1dab458158522f834810c2827eecac4695a31"),
     (Version::new(3, 6, 1), "1324664bfe56d178d1362a57462ca5a7b26a6d2cbe9e1c94b6820e32cb82d673", "5f8ed6e314df44128c218decbf0d146cf882583d05c6f6d9023ce905d232aaec"),
     (Version::new(3, 6, 0), "42305b0dcbba7b6fdff0382d0c7b99c42026c88c44847a619ab58cde216725d9", "81477b120ef66ff338fe7de63d894e5feec17e6e1f1d98507676832e089d9b58"),
+    (Version::new(3, 5, 37), "0efac60d0d5546b1745a52856fd7d3317b1485a2b5f4abbed0f45a2d39cd8974", "36cb9db788a32623dcdd2695d2f69eed46ea308907e00d37fe057710bf841aa0"),
+    (Version::new(3, 5, 36), "2733753e388c044b178290dd35fb1263f919254b882f602425848b8c13b54e6d", "f1b93e5089b3f4b3e6d40b8377475e8ee675bbcc971de553daa9a79143441993"),
+    (Version::new(3, 5, 35), "ca9f94cdc80be66923ef571d82b128819d0f5f3aa9f01522bafd991618ee29d1", "3abf150511a6f4c61996a77d32dfa0b47204c5e6b26c966af26d057116770ed7"),
+    (Version::new(3, 5, 34), "eb10a9f3c8d547c4a76c8c39ab6bcd56e95c8da6aec86d4136e433ef6d39977b", "e08e07095a6aa670b2c93774107abcc1fe113942b175cf3e40ecdf69787ced60"),
     (Version::new(3, 5, 33), "5025b5b24d81a9616b6e284ccd439b9a3df055ef8fdcdc142af3ec8f6a3b3c95", "0764c5c0acef155f4bfa0487791cc5776adef66315bf16ec0653883bfd463a90"),
     (Version::new(3, 5, 32), "83532f9290ee89106c4c9d0467220f65623c1faadaab800d727f7beccce4d7dd", "89f3ec49bc026c77ab5862c34f0623f09b48ec75e659082c92829669c6e36b3c"),
     (Version::new(3, 5, 31), "e76b75c73b10196dfeb1c52fcdf9f4014e51f3082f65f28fb2e69a7bec1f916b", "1fc441acb75486c076db0900470b18da61ee529a5d54df7c619dfc12dd13b984"),

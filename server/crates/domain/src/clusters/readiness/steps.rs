@@ -350,6 +350,14 @@ fn patch_release(facts: &ReadinessFacts<'_>) -> Verdict {
         return verdict(Unknown, format!("The console has no data about etcd {newest}. Upgrade the console."));
     }
     let Some(target) = facts.upgrade_target() else {
+        if facts.is_release_list_outdated {
+            let detail = format!(
+                "All members run etcd {oldest}, but the console's list of releases is from {RELEASE_DATA_DATE}."
+            );
+            return verdict(Unknown, detail)
+                .and(Some("Upgrade the console, or check etcd's changelog."))
+                .by_hand(StepCode::PatchRelease.manual_section());
+        }
         return verdict(Done, format!("All members run etcd {oldest}, which is current as of {RELEASE_DATA_DATE}."));
     };
 

@@ -35,6 +35,7 @@ struct World {
     patroni: Option<Vec<PatroniCluster>>,
     probed: Probed,
     has_auto_reclaim: bool,
+    is_release_list_outdated: bool,
 }
 
 fn storage(n: u8, place: StoragePlace) -> Storage {
@@ -140,6 +141,7 @@ impl World {
                 ..Probed::default()
             },
             has_auto_reclaim: false,
+            is_release_list_outdated: false,
         }
     }
 
@@ -162,6 +164,7 @@ impl World {
             patroni: self.patroni.as_deref(),
             probed: self.probed,
             has_auto_reclaim: self.has_auto_reclaim,
+            is_release_list_outdated: self.is_release_list_outdated,
             now: NOW,
         })
     }
@@ -200,7 +203,7 @@ impl World {
                 self.backups.successful_drill = Some(Drill { ended_at: Some(NOW), ..fixtures::drill() });
             }
             S::Alerts => self.channels = vec![Channel { last_delivered_at: Some(NOW), ..channel() }],
-            S::PatchRelease => self.run_version("3.5.36"),
+            S::PatchRelease => self.run_version("3.5.37"),
             S::Compaction => self.probed.compacts = Some(true),
             S::Applications => self.applications = vec![application("/service/pg/")],
             S::Tls => self.record.scheme = Scheme::Https,
@@ -247,7 +250,7 @@ fn with_authentication_the_upgrade_follows_that_of_patroni() {
 #[test]
 fn early_steps_announce_the_patroni_upgrade_unless_authentication_is_not_needed() {
     let mut world = World::adopted();
-    assert!(world.step(S::PatchRelease).detail.contains("works with etcd 3.5.36 only without authentication"));
+    assert!(world.step(S::PatchRelease).detail.contains("works with etcd 3.5.37 only without authentication"));
     for code in [S::Applications, S::Tls] {
         assert!(world.step(code).detail.contains("in the same restart, because Patroni 3.0.2"), "{code:?}");
     }
@@ -268,7 +271,7 @@ fn buttons_have_parameters_that_their_operations_accept() {
         }
         other => panic!("{code:?}: {other:?}"),
     };
-    assert_eq!(params(&world, S::PatchRelease)["version"], "3.5.36");
+    assert_eq!(params(&world, S::PatchRelease)["version"], "3.5.37");
     assert_eq!(params(&world, S::Compaction)["settings"]["auto_compaction_hours"], 1);
     assert_eq!(params(&world, S::Tls)["cluster"], world.view.id.as_str());
     assert_eq!(params(&world.with(&[S::Tls]), S::Authentication)["enabled"], true);
@@ -336,8 +339,18 @@ fn patch_release_is_the_smallest_upgrade_to_a_supported_release() {
             step => step.status.label().to_owned(),
         }
     };
-    assert_eq!(["3.4.45", "3.6.5"].map(judge), ["Upgrade to 3.5.36", "Upgrade to 3.6.17"]);
-    assert_eq!(["3.5.36", "3.5.99", "3.99.0", "custom"].map(judge), ["Done", "Done", "Unknown", "Unknown"]);
+    assert_eq!(["3.4.45", "3.6.5"].map(judge), ["Upgrade to 3.5.37", "Upgrade to 3.6.18"]);
+    assert_eq!(["3.5.37", "3.5.99", "3.99.0", "custom"].map(judge), ["Done", "Done", "Unknown", "Unknown"]);
+}
+
+#[test]
+fn outdated_release_list_calls_no_release_current() {
+    let judge = |version: &str| {
+        let mut world = World { is_release_list_outdated: true, ..World::adopted() };
+        world.run_version(version);
+        world.step(S::PatchRelease).status
+    };
+    assert_eq!(["3.5.36", "3.5.37", "3.5.99"].map(judge), [Open, Unknown, Unknown]);
 }
 
 #[test]

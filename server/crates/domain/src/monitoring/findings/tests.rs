@@ -70,7 +70,7 @@ impl SimulatedCluster {
             } else {
                 Reachability::Unreachable { since: Timestamp(0), reason: "refused".into() }
             },
-            status: Some(MemberStatus { version: "3.5.36".into(), leader, ..fixtures::member_status() }),
+            status: Some(MemberStatus { version: "3.5.37".into(), leader, ..fixtures::member_status() }),
             last_seen: Some(Timestamp(0)),
             verdict: Default::default(),
             unit: None,

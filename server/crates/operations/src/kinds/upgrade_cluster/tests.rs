@@ -41,11 +41,11 @@ fn plan_with(kind: OperationKind, context: &PlanningContext, running: &str, path
 }
 
 pub(crate) fn sample_plan() -> Plan {
-    plan_with(OperationKind::UpgradeCluster, &sample::context(3, &[]), "3.6.17", "3.7.4")
+    plan_with(OperationKind::UpgradeCluster, &sample::context(3, &[]), "3.6.18", "3.7.5")
 }
 
 pub(crate) fn downgrade_plan() -> Plan {
-    plan_with(OperationKind::DowngradeCluster, &sample::context(3, &[]), "3.7.4", "3.6.17")
+    plan_with(OperationKind::DowngradeCluster, &sample::context(3, &[]), "3.7.5", "3.6.18")
 }
 
 fn keys(plan: &Plan) -> String {
@@ -88,8 +88,8 @@ fn new_minor_version_transfers_leadership_but_never_to_the_member_that_restarted
 #[test]
 fn plan_enables_the_downgrade_before_restarting_members_and_is_reversible_until_cleanup() {
     let plan = downgrade_plan();
-    let expected = "snapshot keep stage_3.6.17 enable_downgrade_3.6 downgrade_lab2_3.6.17 downgrade_lab3_3.6.17 \
-        downgrade_lab1_3.6.17 complete_downgrade_3.6 verify record clean_up";
+    let expected = "snapshot keep stage_3.6.18 enable_downgrade_3.6 downgrade_lab2_3.6.18 downgrade_lab3_3.6.18 \
+        downgrade_lab1_3.6.18 complete_downgrade_3.6 verify record clean_up";
     assert_eq!(keys(&plan), expected);
     assert_eq!(point_of_no_return(&plan), "clean_up");
     let patch = plan_with(OperationKind::DowngradeCluster, &sample::context(3, &[]), "3.5.36", "3.5.33");
