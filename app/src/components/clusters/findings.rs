@@ -81,7 +81,9 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
             (routes::CONSOLE_CLEANUP.to_owned(), "Clean up")
         }
         C::ChannelFailing => (routes::NOTIFICATIONS.to_owned(), "View channels"),
-        C::ConsoleUnprotected | C::StorageUnavailable => (routes::BACKUPS.to_owned(), "View backup storage"),
+        C::ConsoleUnprotected | C::StorageUnavailable | C::BackupKeyUnsaved => {
+            (routes::BACKUPS.to_owned(), "View backup storage")
+        }
         C::ConsoleBackupFailed => (routes::CONSOLE_BACKUPS.to_owned(), "View console backups"),
         _ => return None,
     })

@@ -194,8 +194,10 @@ impl Findings {
 
     /// After a repair by hand, a new inspection finds the next step.
     fn inspect_button(self, code: FindingCode, variant: ButtonVariant) -> Option<AnyView> {
-        let is_diagnosed = matches!(code, FindingCode::MemberDown | FindingCode::VolumeLost)
-            || matches!(code.policy().input, Input::Availability | Input::Diagnosis);
+        let is_diagnosed = matches!(
+            code,
+            FindingCode::MemberDown | FindingCode::VolumeLost | FindingCode::HostLoginFailed | FindingCode::TlsLost
+        ) || matches!(code.policy().input, Input::Availability | Input::Diagnosis);
         let button = || {
             view! { <Button label="Inspect hosts" variant=variant busy=self.task.busy on_press=self.inspect_hosts()/> }
                 .into_any()

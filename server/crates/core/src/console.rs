@@ -169,7 +169,6 @@ impl Console {
         self.backups.start_console_backup_job(jobs);
         self.backups.start_catalog_job(jobs);
         self.backups.start_conversion_job(jobs);
-        self.backups.start_lost_authentication_job(jobs);
         self.backups.start_ownership_job(jobs);
         self.keys.start_idle_eviction_job(jobs);
         self.operations.start_host_task_job(jobs);

@@ -14,6 +14,7 @@ mod former_members;
 mod heartbeat;
 mod inspection;
 mod losses;
+mod protections;
 mod proven;
 mod readiness;
 mod records;
@@ -35,7 +36,7 @@ use quorate_domain::backups::snapshots::{BackupHealth, Snapshot};
 use quorate_domain::etcd::restored_auth::AuthState;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
-    Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings, Silence,
+    Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings, Protection, Silence,
 };
 use quorate_domain::{Action, ClusterId, Problem, Rights, Scope};
 use std::collections::{BTreeMap, HashSet};
@@ -227,20 +228,24 @@ impl Monitoring {
         if !errors.is_empty() {
             return Err(Problem::invalid(errors).into());
         }
-        let has_lost_authentication = self.store.auth_history(&record.id).await?.state == Some(AuthState::Lost);
         let mut tx = self.store.begin().await?;
         let draft = AuditDraft::by(permit.actor(), "cluster.finding_settings", &record.name);
         draft.detail(&settings.summary()).write(&mut tx, self.now()).await?;
 
-        // The dismissal accepts only this loss, so that a later restore is reported again.
-        if has_lost_authentication && settings.dismissed.contains(&FindingCode::AuthenticationLost) {
+        // The dismissal accepts only this loss, so that a later one is reported again.
+        let mut protections = self.store.protections(&record.id).await?;
+        if protections.lost.contains_key(&Protection::Authentication)
+            && settings.dismissed.contains(&FindingCode::AuthenticationLost)
+        {
             tx.set_auth_state(&record.id, AuthState::Disabled).await?;
         }
+        protections.accept(&settings.dismissed);
+        tx.set_protections(&record.id, &protections).await?;
         // Likewise, a later gap is reported again.
         let dismisses_gap = settings.dismissed.contains(&FindingCode::ContinuousBackupGap);
-        settings
-            .dismissed
-            .retain(|code| !matches!(code, FindingCode::AuthenticationLost | FindingCode::ContinuousBackupGap));
+        settings.dismissed.retain(|code| {
+            !matches!(code, FindingCode::AuthenticationLost | FindingCode::TlsLost | FindingCode::ContinuousBackupGap)
+        });
 
         tx.set_finding_settings(&record.id, &settings).await?;
         if dismisses_gap {

@@ -34,6 +34,7 @@ use quorate_domain::monitoring::diagnosis::{
     Cause, CauseKind, Data, Diagnosis, LogLine, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning,
     pending_settings,
 };
+use quorate_domain::monitoring::findings::Protection;
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
 use quorate_remote::{Host, JournalEntry, RemoteError};
@@ -285,6 +286,9 @@ impl Planner {
             .map(|next| &next.settings));
         let metrics_listener = settings.and_then(metrics_listener).map(str::to_owned);
         let has_plain_listener = settings.map(has_plain_listener);
+        // A YAML file that has changed since the start says nothing about the process.
+        let process = inspection.running.as_ref().filter(|process| Some(&process.settings) == settings);
+        let protections = process.map(|process| Protection::of_settings(&process.settings)).unwrap_or_default();
         let is_yaml = inspection.next.as_ref().is_ok_and(|next| next.is_yaml);
         let tuning = settings.map(|settings| Tuning::of(settings, default_compaction_mode(is_yaml, cluster.version)));
 
@@ -313,6 +317,7 @@ impl Planner {
                 metrics_listener,
                 tuning,
                 has_plain_listener,
+                protections,
                 clock_offset_millis: host.facts.clock_offset_millis,
                 ..MemberDiagnosis::default()
             },

@@ -127,6 +127,11 @@ impl Host {
         state.last_login.clone().filter(|_| has_changed)
     }
 
+    /// Logs in over a second connection, and closes it. The open connection is not affected.
+    pub async fn test_login(&self) -> Result<(), RemoteError> {
+        self.open().await.map(drop)
+    }
+
     /// Tests the connection, and logs in again if it is dead. Do not cancel it.
     pub async fn probe(&self) {
         let was_probing = std::mem::replace(&mut self.contact.lock().is_probing, true);

@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub(crate) mod expected;
 pub(crate) mod fleet;
 pub(crate) mod profiles;
+mod protections;
 pub(crate) mod proven;
 mod readiness;
 mod rename;

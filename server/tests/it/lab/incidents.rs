@@ -9,6 +9,7 @@ mod divergence;
 mod intent;
 mod next_start;
 mod other_systems;
+mod protections;
 mod proven;
 mod quota;
 mod reinstalled;

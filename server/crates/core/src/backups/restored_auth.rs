@@ -1,14 +1,12 @@
-//! Reads the users in a snapshot for the plan of a restore, and notices when lost authentication is enabled again.
+//! Reads the users in a snapshot for the plan of a restore.
 
 use crate::backups::Backups;
 use crate::backups::snapshots::locked;
 use crate::blocking::blocking;
-use crate::error::{CoreError, chain};
-use crate::jobs::Jobs;
-use futures::future::join_all;
+use crate::error::chain;
+use quorate_domain::SnapshotId;
 use quorate_domain::backups::snapshots::Snapshot;
-use quorate_domain::etcd::restored_auth::{AuthState, SnapshotAuth};
-use quorate_domain::{ClusterId, SnapshotId};
+use quorate_domain::etcd::restored_auth::SnapshotAuth;
 use quorate_etcd::stored_auth;
 use quorate_temp_etcd::ScratchDir;
 use std::path::PathBuf;
@@ -19,7 +17,6 @@ use tokio::time::{Instant, timeout};
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the users stay unknown after that, so that the plan does not change between its review and its start.
 const REVIEW_TIME: Duration = Duration::from_secs(600);
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[quorate_macros::boxed_futures]
 impl Backups {
@@ -56,24 +53,5 @@ impl Backups {
             tracing::warn!(snapshot = %id, error = chain(&error), "cannot record the users of a snapshot");
         }
         Some(auth)
-    }
-
-    /// Authentication can also be enabled with etcdctl.
-    pub(crate) fn start_lost_authentication_job(&self, jobs: &Jobs) {
-        jobs.every("lost_authentication", CHECK_INTERVAL, self, |service| async move {
-            let clusters = service.store.clusters_with_lost_authentication().await?;
-            let results = join_all(clusters.iter().map(|cluster| service.check_lost_authentication(cluster))).await;
-            results.into_iter().collect::<Result<(), CoreError>>()
-        });
-    }
-
-    async fn check_lost_authentication(&self, cluster: &ClusterId) -> Result<(), CoreError> {
-        let Ok(client) = self.connect_to_best_member(cluster).await else { return Ok(()) };
-        if client.auth_enabled().await.unwrap_or_else(|error| error.is_auth_error()) {
-            let mut tx = self.store.begin().await?;
-            tx.set_auth_state(cluster, AuthState::Enabled).await?;
-            tx.commit().await?;
-        }
-        Ok(())
     }
 }

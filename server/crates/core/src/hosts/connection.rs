@@ -6,9 +6,13 @@ use crate::hosts::Hosts;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Elevation, HostSummary, Trust, jump};
 use quorate_operations::CallError;
-use quorate_remote::{Host, Target, authority, revoked};
+use quorate_remote::{Host, RemoteError, Target, authority, revoked};
 use quorate_store::HostCaRow;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn error_message(error: impl std::error::Error) -> String {
     chain(&error)
@@ -101,6 +105,22 @@ impl Hosts {
             sudo_password,
             via: None,
         })
+    }
+
+    /// Fails if the console cannot log in, or if sudo refused its last command. An open connection outlives a removed
+    /// key, so only `logs_in_again` shows that the next connection would work.
+    pub(crate) async fn check_access(&self, id: &HostId, logs_in_again: bool) -> Result<(), CallError> {
+        let (target, pool) = (self.target(id).await?, self.pool()?);
+        let check = async {
+            let host = pool.host(&target).await?;
+            if logs_in_again {
+                host.test_login().await?;
+            }
+            host.last_root_access().unwrap_or(Ok(()))
+        };
+        let after = LOGIN_TIMEOUT + pool.distance_allowance(Some(id));
+        let timed_out = |_| RemoteError::Deadline { host: target.name.clone(), action: "SSH login".into(), after };
+        Ok(timeout(after, check).await.map_err(timed_out)??)
     }
 
     /// Returns a connection to a trusted host. A changed host key triggers an inspection.

@@ -18,7 +18,7 @@ use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
     ClusterObservation, FindingCode, Investigation, Thresholds, culprit_findings, signals,
 };
-use quorate_domain::{ClusterId, Problem, ProblemKind};
+use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind};
 use sampler::Sampler;
 use schedule::Schedule;
 use std::collections::{HashMap, HashSet};
@@ -58,6 +58,8 @@ struct Entry {
     sampled_at: watch::Sender<Option<Instant>>,
     writes_at: Option<Instant>,
     scan: space::ScanState,
+    /// A paused operation that changes no member, and therefore explains no activity.
+    idle_operation: Option<OperationId>,
 }
 
 fn is_within(period: Duration, at: Option<Instant>) -> bool {
@@ -83,10 +85,14 @@ impl Entry {
         self.task.as_ref().is_some_and(|task| !task.is_finished())
     }
 
+    /// An operation restarts members and moves data.
+    fn is_undisturbed(&self, view: &ClusterView) -> bool {
+        view.operation.is_none() || view.operation == self.idle_operation
+    }
+
     fn record(&mut self, activity: Activity, sampled: &[MemberView], view: &ClusterView) {
-        // An operation restarts members and moves data.
         let findings =
-            if view.operation.is_none() { culprit_findings(&activity, view, &self.thresholds) } else { Vec::new() };
+            if self.is_undisturbed(view) { culprit_findings(&activity, view, &self.thresholds) } else { Vec::new() };
 
         let result = Arc::make_mut(&mut self.result);
         if let Some(writes) =
@@ -147,7 +153,9 @@ impl Monitoring {
         if view.alarms.is_empty() && entry.writes_at.take_if(|at| at.elapsed() > LAST_WRITES_RETENTION).is_some() {
             Arc::make_mut(&mut entry.result).last_writes = None;
         }
-        if view.operation.is_some() || !view.has_poll_result() {
+        let idle = observed.at_work.operation.filter(|own| !own.state.is_active() && !own.changes_members());
+        entry.idle_operation = idle.map(|operation| operation.id.clone());
+        if !entry.is_undisturbed(view) || !view.has_poll_result() {
             return entry.schedule.hasten();
         }
 
@@ -184,7 +192,7 @@ impl Monitoring {
             let entry = all.entry(id);
             entry.record(activity, &sampled.members, &view);
             let is_undecided = count < MIN_SAMPLES || entry.result.suspects.needs_another_sample();
-            let is_needed = is_undecided && count < MAX_SAMPLES && view.operation.is_none();
+            let is_needed = is_undecided && count < MAX_SAMPLES && entry.is_undisturbed(&view);
             if !is_needed && !is_within(VIEWER_TIMEOUT, entry.viewed_at) {
                 entry.schedule.finish_run(entry.needs_follow_up(&view));
                 entry.task = None;

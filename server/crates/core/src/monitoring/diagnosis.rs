@@ -232,7 +232,9 @@ impl Monitoring {
         let id = permit.cluster()?;
         self.live()?.synchronize(id).await;
         let view = self.clusters.latest_view(id)?;
-        let (diagnosis, ()) = tokio::try_join!(self.diagnose_cluster(view.clone(), true), self.inspect(view, false))?;
+        let (diagnosis, ()) =
+            tokio::try_join!(self.diagnose_cluster(view.clone(), true), self.inspect(view, false, true))?;
+        self.follow_protections(id, true).await?;
         self.refresh().await?;
         Ok(Arc::unwrap_or_clone(diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
     }

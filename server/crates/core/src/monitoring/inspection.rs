@@ -4,13 +4,16 @@ use super::Monitoring;
 use super::diagnosis::is_at_rest;
 use crate::error::{CoreError, chain};
 use crate::pki::PeerProbe;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future, stream};
 use quorate_domain::clusters::zones::critical_zones;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
-use quorate_domain::monitoring::findings::{Disk, Inspection};
+use quorate_domain::monitoring::findings::{Disk, Inspection, LoginFailure};
 use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationSummary;
 use quorate_domain::operations::plan::Verdict;
+use quorate_domain::redaction::redact_message;
 use quorate_domain::{ClusterId, Timestamp};
+use quorate_operations::CallError;
 use quorate_operations::turns::{self, join_hosts};
 use quorate_remote::Command;
 use std::cmp::Reverse;
@@ -135,8 +138,15 @@ impl Monitoring {
                 sleep(DISTURBANCE_POLL_INTERVAL).await;
             }
         };
+        // Each operation causes a full inspection, and a firewall can limit new connections.
+        let last_full = self.inspections().last_full_inspection_at(&view.id);
+        let tests_logins = is_full_inspection && last_full.is_none_or(|at| at.elapsed() >= DISK_CHECK_INTERVAL);
+        let inspection = async {
+            self.inspect(view.clone(), is_full_inspection, tests_logins).await?;
+            self.follow_protections(&view.id, is_full_inspection).await
+        };
         tokio::select! {
-            result = turns::routine(self.inspect(view.clone(), is_full_inspection)) => result,
+            result = turns::routine(inspection) => result,
             () = disturbance, if is_full_inspection && is_at_rest(&view) => {
                 self.inspections().requested.insert(view.id.clone(), Instant::now());
                 Ok(())
@@ -145,8 +155,13 @@ impl Monitoring {
     }
 
     /// Inspects a cluster. A failed check keeps its previous result, because an unreachable member is reported by a
-    /// separate finding.
-    pub(super) async fn inspect(&self, view: Arc<ClusterView>, is_full_inspection: bool) -> Result<(), CoreError> {
+    /// separate finding. `tests_logins` logs in again to hosts that have an open connection.
+    pub(super) async fn inspect(
+        &self,
+        view: Arc<ClusterView>,
+        is_full_inspection: bool,
+        tests_logins: bool,
+    ) -> Result<(), CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(()) };
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
@@ -159,7 +174,13 @@ impl Monitoring {
         result.critical_zones = critical_zones(&view.members, &zones);
         result.zones = zones.into_iter().collect();
 
-        let hosts = join_hosts(record.members.iter().map(|member| self.host_figures(member)).collect()).await;
+        let known_failures = std::mem::take(&mut result.login_failures);
+        let hosts = record.members.iter().map(|member| {
+            let known = known_failures.iter().find(|failure| failure.member == member.name);
+            future::join(self.host_figures(member), self.login_failure(member, &view, known, tests_logins))
+        });
+        let (hosts, failures): (Vec<_>, Vec<_>) = join_hosts(hosts.collect()).await.into_iter().unzip();
+        result.login_failures = failures.into_iter().flatten().collect();
         let (figures, peers): (Vec<_>, Vec<_>) = hosts.into_iter().map(Option::unzip).unzip();
         self.find_clone(&record, &view, peers, &mut result, is_full_inspection).await?;
 
@@ -181,9 +202,15 @@ impl Monitoring {
                 Ok(certificates) => result.set_certificates(&certificates),
                 Err(error) => tracing::warn!(cluster = record.name, error = chain(&error), "cannot read certificates"),
             }
-            // Skip the drift check during an operation, which changes the configuration one member at a time.
-            if view.tolerance.has_quorum() && view.operation.is_none() {
+            let operation = match &view.operation {
+                Some(id) => Some(self.operations.operation_summary(id).await?),
+                None => None,
+            };
+            if view.tolerance.has_quorum() && operation.as_ref().is_none_or(OperationSummary::leaves_members_alone) {
                 self.diagnose_cluster(view.clone(), false).await?;
+            }
+            // An operation changes the configuration one member at a time, so even a paused one would look like drift.
+            if view.tolerance.has_quorum() && !operation.as_ref().is_some_and(OperationSummary::changes_members) {
                 self.probe_readiness(&record, &view).await;
                 self.read_drift(&record, &mut result).await?;
                 let checks = self.operations.engine()?.planner().unmet_restore_needs(&record).await;
@@ -201,6 +228,24 @@ impl Monitoring {
             .clusters
             .insert(record.id, InspectionEntry { result: Arc::new(result), at, last_full_inspection_at });
         Ok(())
+    }
+
+    /// The host of a member that is down may be rebooting, so it keeps its `known` state.
+    async fn login_failure(
+        &self,
+        member: &ClusterMemberRecord,
+        view: &ClusterView,
+        known: Option<&LoginFailure>,
+        tests_login: bool,
+    ) -> Option<LoginFailure> {
+        let host = member.host.as_ref()?;
+        if !view.members.iter().any(|seen| seen.name == member.name && seen.is_healthy()) {
+            return known.filter(|failure| failure.is_confirmed).cloned();
+        }
+
+        let error = self.hosts.check_access(host, tests_login || known.is_some()).await.err()?;
+        let is_confirmed = known.is_some() || !matches!(&error, CallError::Remote(error) if error.is_transient());
+        Some(LoginFailure { member: member.name.clone(), error: redact_message(&error.to_string()), is_confirmed })
     }
 
     /// The member's data disk and the number of TCP connections that its host has accepted, then the sources of its peer

@@ -194,7 +194,7 @@ impl Monitoring {
         tokio::time::timeout(READ_TIMEOUT, client.auth_state()).await.ok()?.ok()
     }
 
-    async fn has_authentication(&self, cluster: &ClusterId) -> Option<bool> {
+    pub(super) async fn has_authentication(&self, cluster: &ClusterId) -> Option<bool> {
         let client = self.keys.key_client(cluster).await.ok()?.member().clone();
         match tokio::time::timeout(READ_TIMEOUT, client.auth_enabled()).await.ok()? {
             Ok(is_enabled) => Some(is_enabled),

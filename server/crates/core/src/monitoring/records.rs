@@ -4,9 +4,9 @@ use super::Monitoring;
 use crate::audit::CONSOLE_ACTOR;
 use crate::error::CoreError;
 use quorate_domain::monitoring::findings::{
-    FAILED_RENEWAL_MILLIS, Finding, Thresholds, client_certificate_finding, console_behind_finding,
-    failed_renewal_finding, lost_authentication_finding, server_certificate_finding, token_expiry_finding,
-    unavailable_storage_finding,
+    FAILED_RENEWAL_MILLIS, Finding, Protections, Thresholds, client_certificate_finding, console_behind_finding,
+    failed_renewal_finding, server_certificate_finding, token_expiry_finding, unavailable_storage_finding,
+    unsaved_key_finding,
 };
 use quorate_domain::{ClusterId, Timestamp};
 use std::collections::HashMap;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub(super) struct Records {
     client_certificates: HashMap<ClusterId, Vec<(String, Timestamp)>>,
     changes_since_backup: HashMap<ClusterId, Vec<String>>,
-    lost_authentication: Vec<ClusterId>,
+    lost_protections: HashMap<ClusterId, Protections>,
     renewal_errors: HashMap<ClusterId, String>,
     auto_reclaim: Vec<(ClusterId, Finding)>,
     pub losses: super::losses::StoredLosses,
@@ -33,7 +33,7 @@ impl Records {
             .chain(self.changes_since_backup.get(cluster).and_then(|changes| console_behind_finding(changes)))
             .chain(self.renewal_errors.get(cluster).map(|error| failed_renewal_finding(error)))
             .chain(self.auto_reclaim.iter().filter(|(id, _)| id == cluster).map(|(_, finding)| finding.clone()))
-            .chain(self.lost_authentication.contains(cluster).then(|| lost_authentication_finding(cluster)))
+            .chain(self.lost_protections.get(cluster).into_iter().flat_map(|record| record.findings(cluster)))
             .collect()
     }
 }
@@ -51,9 +51,11 @@ impl Monitoring {
                 .storage_findings
                 .extend(vault.unavailable.map(|problem| unavailable_storage_finding(&vault.name, &problem)));
         }
+        let unsaved = self.store.vaults_with_unsaved_identity().await?;
+        records.storage_findings.extend(unsaved.iter().map(|name| unsaved_key_finding(name)));
         records.losses = self.read_losses().await?;
         records.auto_reclaim = self.operations.auto_reclaim_findings().await?;
-        records.lost_authentication = self.store.clusters_with_lost_authentication().await?;
+        records.lost_protections = self.store.lost_protections().await?;
 
         let since = self.now().plus_millis(-FAILED_RENEWAL_MILLIS);
         records.renewal_errors = self.store.failed_renewals(CONSOLE_ACTOR, since).await?.into_iter().collect();

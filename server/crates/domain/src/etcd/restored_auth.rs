@@ -30,7 +30,7 @@ impl SnapshotAuth {
 pub enum AuthState {
     Enabled,
     Disabled,
-    /// A restore disabled authentication, and nobody has accepted that.
+    /// A restore may have disabled authentication unasked.
     Lost,
 }
 

@@ -37,9 +37,10 @@ use crate::clusters::config::Settings;
 use crate::etcd::settings::value::duration_nanos;
 use crate::etcd::version::Version;
 use crate::monitoring::changes::Differences;
-use crate::monitoring::findings::{Reversion, Severity};
+use crate::monitoring::findings::{Protection, Reversion, Severity};
 use crate::{HostId, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The type of a cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -241,6 +242,9 @@ pub struct MemberDiagnosis {
     /// Whether other hosts can connect without TLS; `None` if the settings are unknown.
     #[serde(skip)]
     pub has_plain_listener: Option<bool>,
+    /// Whether the running process has each protection; empty if its settings are unknown.
+    #[serde(skip)]
+    pub protections: BTreeMap<Protection, bool>,
     /// The input that led to `causes`.
     #[serde(skip)]
     pub input: Option<Box<MemberInput>>,

@@ -20,6 +20,7 @@ mod model;
 mod parts;
 mod patroni;
 mod policy;
+mod protections;
 mod readiness;
 mod renewal;
 mod replay;
@@ -40,7 +41,7 @@ mod tests;
 
 pub use console::{
     console_behind_finding, failed_console_backup_finding, failing_channel_finding, unavailable_storage_finding,
-    unprotected_console_finding,
+    unprotected_console_finding, unsaved_key_finding,
 };
 pub use console_disk::{ConsoleDisk, unverified_snapshot_finding};
 pub use culprits::culprit_findings;
@@ -50,9 +51,9 @@ pub use incidents::Incidents;
 pub use integrity::{ClonedMember, Comparison};
 pub use parts::Detail;
 pub use policy::{Input, Policy};
+pub use protections::{Protection, ProtectionStates, Protections};
 pub use readiness::{
-    Disk, FormerEndpoint, Inspection, certificate_expiry_finding, client_certificate_finding,
-    lost_authentication_finding,
+    Disk, FormerEndpoint, Inspection, LoginFailure, certificate_expiry_finding, client_certificate_finding,
 };
 pub use renewal::{FAILED_RENEWAL_MILLIS, failed_renewal_finding};
 pub use replay::RuleInput;
@@ -260,9 +261,9 @@ pub struct Alert {
     /// The silence that covers this firing alert; omitted if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silence: Option<SilenceId>,
-    /// Whether the alert ended because its cluster was removed from the console. Only notifications have this field.
+    /// Whether the alert ended because its cluster was removed from the console, so the problem may continue. Omitted if
+    /// false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[cfg_attr(feature = "openapi", schema(ignore))]
     pub cluster_removed: bool,
 }
 

@@ -1,5 +1,6 @@
 //! Parameters and results of taking hosts down for patches and reboots.
 
+use super::kind::properties::Changes;
 use super::plan::{Check, Verdict};
 use super::{OperationKind, OperationState, OperationSummary};
 use crate::{ClusterId, HostId, OperationId, Timestamp, UserId};
@@ -176,14 +177,28 @@ pub struct HostMaintenance {
     pub since: Timestamp,
 }
 
+impl OperationKind {
+    /// Whether the kind can change a member's files, process or users, or its host.
+    pub fn changes_members(self) -> bool {
+        self.changes() != Changes::Nothing
+    }
+}
+
 impl OperationSummary {
+    pub fn changes_members(&self) -> bool {
+        OperationKind::parse(&self.kind).is_none_or(OperationKind::changes_members)
+    }
+
     pub fn is_host_lock(&self) -> bool {
         self.kind == OperationKind::MaintainHost.name()
     }
 
     /// Whether no step is changing a member's files or service now.
     pub fn leaves_members_alone(&self) -> bool {
-        self.state == OperationState::Stuck || self.maintained_host.is_some()
+        // A restore waits with its members in a temporary configuration.
+        let is_idle = self.state == OperationState::Waiting
+            && OperationKind::parse(&self.kind).is_some_and(|kind| !kind.properties().blocks_snapshots);
+        is_idle || self.state == OperationState::Stuck || self.maintained_host.is_some() || !self.changes_members()
     }
 
     /// The maintenance in progress. After a failed step, the host's absence is no longer planned.

@@ -28,11 +28,6 @@ impl Store {
         Ok(AuthHistory { state: row.json("state")?, password_changes: row.json("password_changes")? })
     }
 
-    pub async fn clusters_with_lost_authentication(&self) -> Result<Vec<ClusterId>> {
-        let query = sqlx::query("SELECT id FROM clusters WHERE auth_state = 'lost'");
-        self.reader().all(query, READ_ACTION).await?.iter().map(|row| row.parsed("id")).collect()
-    }
-
     pub async fn login_before_restore(&self, cluster: &ClusterId, token: &str) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT login FROM restores WHERE cluster = ? AND token = ? AND login IS NOT NULL");
         let row = self.reader().optional(query.bind(cluster.as_str()).bind(token), READ_ACTION).await?;

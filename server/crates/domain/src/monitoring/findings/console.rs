@@ -45,6 +45,13 @@ pub fn unprotected_console_finding(unprotected: &Unprotected) -> Option<Finding>
     Some(finding)
 }
 
+pub fn unsaved_key_finding(storage: &str) -> Finding {
+    let problem = "Only the console has the key of this backup storage, so its loss would make the backups unreadable.";
+    Finding::new(Code::BackupKeyUnsaved, Severity::Warning, problem)
+        .with_subject(storage)
+        .with_advice("Choose Save keys on the Backups page, and keep the keys on another machine.")
+}
+
 pub fn unavailable_storage_finding(name: &str, problem: &str) -> Finding {
     let evidence = format!("Its backups cannot be restored. {}.", problem.trim_end_matches('.'));
     Finding::new(Code::StorageUnavailable, Severity::Warning, evidence).with_subject(name)

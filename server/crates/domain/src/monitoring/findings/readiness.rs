@@ -12,7 +12,7 @@ use crate::operations::defrag_schedule::corruption_risk;
 use crate::operations::plan::Check;
 use crate::pki::{CertificateStatus, CertificateUse, ClusterPki};
 use crate::plural::{format_bytes, pluralize};
-use crate::{ClusterId, MemberId, Timestamp};
+use crate::{MemberId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
@@ -76,6 +76,17 @@ pub struct Inspection {
     pub defrag_refusal: Option<String>,
     /// The latest probe of each former member's endpoint.
     pub former_endpoints: Vec<FormerEndpoint>,
+    #[serde(default)]
+    pub login_failures: Vec<LoginFailure>,
+}
+
+/// A failed SSH login or sudo on the host of a working member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginFailure {
+    pub member: String,
+    pub error: String,
+    /// False after a single connection error, which a restart of sshd can cause.
+    pub is_confirmed: bool,
 }
 
 /// The client endpoint of a member that was removed, or that a quorum recovery excluded.
@@ -150,6 +161,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
             }),
         );
         findings.extend(inspection.not_restorable.clone().or_else(|| unmet_needs_finding(inspection)));
+        findings.extend(inspection.login_failures.iter().filter(|failure| failure.is_confirmed).map(login_finding));
         findings.extend(ephemeral_data_finding(&inspection.members_without_volume));
         findings.extend(drift_finding(observed, inspection));
         findings.extend(blocked_defrag_finding(observed.view, inspection).filter(|_| inspection.has_defrag_schedule));
@@ -213,8 +225,7 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
         findings.push(Finding::new(Code::SnapshotOmitsV2, Severity::Warning, problem).with_advice(advice));
     }
     if health.only_on_console_disk {
-        let problem =
-            "All restorable snapshots are in the console's data directory, and would be lost with its machine.";
+        let problem = "All restorable snapshots are on the console's disk, and would be lost with its machine.";
         let advice = "Make external storage the default, move the schedules there, and take a snapshot.";
         findings.push(Finding::new(Code::BackupsOnConsoleDisk, Severity::Advice, problem).with_advice(advice));
     }
@@ -228,11 +239,12 @@ fn backups(health: &BackupHealth) -> Vec<Finding> {
     findings
 }
 
-pub fn lost_authentication_finding(cluster: &ClusterId) -> Finding {
-    Finding::new(Code::AuthenticationLost, Severity::Warning, "The restored data has authentication disabled.")
-        .with_impact("Every client that can connect can read and change all keys.")
-        .with_advice("Check the users on the Security tab, then enable authentication.")
-        .with_fix(fixes::enable_authentication(cluster))
+fn login_finding(failure: &LoginFailure) -> Finding {
+    let LoginFailure { member, error, .. } = failure;
+    let problem = format!("The console has no root access to the host of {member}: {}.", error.trim_end_matches('.'));
+    let mut finding = Finding::new(Code::HostLoginFailed, Severity::Warning, problem).with_subject(member);
+    finding.add_sentence("Without it, the console can neither inspect nor restore this member.");
+    finding.with_advice("Restore the console's SSH and sudo access, then inspect the hosts.")
 }
 
 fn low_disk_finding(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {

@@ -91,10 +91,19 @@ impl<'a> Situation<'a> {
         let is_expected = match policy.input {
             Input::Availability => self.is_outage_planned,
             _ if self.is_idle && code == Code::MemberDown => false,
+            _ if code == Code::UnsafeRestart && self.is_diagnosis_undisturbed() => false,
             _ if policy.is_loss && self.observed.at_work.is_restoring => true,
             _ => policy.is_planned && self.has_operation && !(code == Code::MemberDown && self.has_overdue_voter()),
         };
         is_expected || policy.hidden_by.iter().any(|other| self.present.contains(other))
+    }
+
+    /// Whether the operation has changed no member since the inspection began.
+    fn is_diagnosis_undisturbed(&self) -> bool {
+        let ClusterObservation { at_work, diagnosis, .. } = *self.observed;
+        at_work.operation.zip(diagnosis).is_some_and(|(operation, diagnosis)| {
+            !operation.changes_members() || (self.is_idle && diagnosis.taken_at >= operation.updated_at)
+        })
     }
 
     /// No step keeps a voter down for as long as a reboot can take, but an operation can last for hours.

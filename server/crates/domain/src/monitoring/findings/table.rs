@@ -229,9 +229,15 @@ findings! {
         from(Backups).delays(15, 10),
         ["A client certificate that the console issued expires within 30 days",
          "Warning; critical within 7 days", "Issue it again, or mark it as retired"];
-    AuthenticationLost = "authentication_lost", "Authentication disabled by a restore", "etcd-users#users-after-a-restore",
+    AuthenticationLost = "authentication_lost", "Authentication turned off", "losses#authentication-or-tls-turned-off",
         from(Backups).dismissible().delays(15, 3),
-        ["A restore brought back data in which authentication is disabled", "Warning", "Enable authentication"];
+        ["etcd's authentication was on, and is now off", "Warning", "`set_authentication`"];
+    TlsLost = "tls_lost", "TLS protection turned off", "losses#authentication-or-tls-turned-off",
+        from(Backups).dismissible().delays(15, 3),
+        ["All members required TLS or certificates, and a member no longer does", "Warning", "Restore the settings"];
+    HostLoginFailed = "host_login_failed", "Login to host failed", "hosts#connection-state",
+        from(Inspection).planned().dismissible().delays(120, 10),
+        ["SSH or sudo fails on the host of a working member", "Warning", "Restore the console's access"];
     BackupFailed = "backup_failed", "Snapshot failed", "backups#take-a-snapshot",
         from(Backups).delays(3, 3),
         ["The latest snapshot failed", "Warning; critical once a snapshot is overdue", ""];
@@ -284,7 +290,7 @@ findings! {
         ["No snapshot schedule is active", "Advice", "[Readiness list](readiness.md)"];
     BackupsOnConsoleDisk = "backups_on_console_disk", "Backups only on the console's disk", "backups#default-storage",
         from(Backups).dismissible().delays(600, 10),
-        ["All restorable snapshots are in the console's data directory", "Advice", "[Readiness list](readiness.md)"];
+        ["All restorable snapshots are on the console's disk", "Advice", "[Readiness list](readiness.md)"];
     ConsistencyUnverified = "consistency_unverified", "Consistency not verified", "maintenance#check-consistency",
         from(Comparison).dismissible().delays(600, 10),
         ["The last hash comparison was incomplete, or was skipped because it would stall clients", "Advice", ""];
@@ -335,8 +341,12 @@ findings! {
         ["The latest console backup failed", "Warning", ""];
     ConsoleUnprotected = "console_unprotected", "Console not backed up", "backups#console-backups",
         from(Console).delays(600, 30),
-        ["Data that could not be recreated has no copy outside the data directory",
+        ["Data that could not be recreated has no copy outside the console's disk",
          "Warning for a CA key; otherwise advice", "**Enable console backups**"];
+    // The delay leaves time to save a key that was just generated.
+    BackupKeyUnsaved = "backup_key_unsaved", "Backup key not saved", "backups#encryption-keys",
+        from(Console).delays(600, 10),
+        ["Nobody has confirmed a copy of an encryption key that the console generated", "Warning", "**Save keys…**"];
     ConsoleBehind = "console_behind", "Changed since the console backup", "disaster-recovery#after-the-restore",
         from(Backups).delays(600, 10),
         ["A restored console's records differ from the cluster, or could not be compared",

@@ -342,6 +342,12 @@ fn finding_rules_report_the_expected_code_and_severity() {
     check(Code::DrillFailed, Warning, |c| c.backups.drill_problem = "keys are missing".into());
     check(Code::DrillOverdue, Warning, |c| c.backups.drill_overdue_since = Some(Timestamp(0)));
     check(Code::BackupsOnConsoleDisk, Advice, |c| c.backups.only_on_console_disk = true);
+    check(Code::HostLoginFailed, Warning, |c| {
+        let failure =
+            |member: &str, is_confirmed| LoginFailure { member: member.into(), error: "denied".into(), is_confirmed };
+        c.inspection.get_or_insert_default().login_failures = vec![failure("m1", true), failure("m2", false)];
+    });
+    check(Code::VersionIssues, Advice, |c| c.status().version = "3.5.36".into());
     check(Code::SnapshotOmitsV2, Warning, |c| c.backups.omits_v2_data = true);
     check(Code::NoBackup, Advice, |c| c.backups.scheduled = false);
     check(Code::OperationPaused, Advice, |c| c.set_operation("rotate_ca", OperationState::Waiting));

@@ -130,6 +130,26 @@ fn recovery_is_withheld_while_a_host_is_in_maintenance() {
 }
 
 #[test]
+fn only_an_operation_that_is_changing_members_hides_an_unsafe_restart() {
+    use OperationState::{Running, Stuck, Waiting};
+    for (kind, state, is_shown) in [
+        ("import_keys", Stuck, true),
+        ("defragment", Running, true),
+        ("rotate_ca", Waiting, true),
+        ("rotate_ca", Running, false),
+        ("restore_in_place", Waiting, false),
+    ] {
+        let cluster = Cluster::new(3, 3).during(kind, state).inspected("m1", MemberDiagnosis::default());
+        assert_eq!(cluster.operation.as_ref().unwrap().leaves_members_alone(), is_shown, "{kind} {state:?}");
+        assert_eq!(cluster.shows(Code::UnsafeRestart, "m1"), is_shown, "{kind} {state:?}");
+    }
+
+    let mut outdated = Cluster::new(3, 3).during("rotate_ca", Waiting).inspected("m1", MemberDiagnosis::default());
+    outdated.operation.as_mut().unwrap().updated_at = Timestamp(1);
+    assert!(!outdated.shows(Code::UnsafeRestart, "m1"));
+}
+
+#[test]
 fn operation_that_awaits_a_confirmation_hides_no_failure() {
     for (state, is_shown) in [(OperationState::Waiting, true), (OperationState::Running, false)] {
         assert_eq!(Cluster::new(2, 1).during("rotate_ca", state).shows(Code::NoQuorum, ""), is_shown);
