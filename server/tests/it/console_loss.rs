@@ -68,7 +68,8 @@ async fn adopt(app: &App, name: &str, etcd: &EtcdCluster) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_change_is_backed_up_and_the_restored_console_offers_only_what_exists() {
-    let (offsite, etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
+    // Only another file system than the console's protects it.
+    let (offsite, etcd) = (tempfile::tempdir_in("/dev/shm").unwrap(), EtcdCluster::start(1).await);
     let ((_dir, mut app), (_other_dir, other)) = tokio::join!(start_process(&[]), start_process(&[]));
     let cluster = adopt(&app, "orders", &etcd).await;
     assert_contains_all(&wait_for_finding(&app, "console_unprotected", true).await, &["1 user"]);

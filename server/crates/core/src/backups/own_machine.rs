@@ -1,14 +1,20 @@
-//! Whether a bucket's endpoint leads to the console's own machine.
+//! Whether backup storage is on the console's own machine.
 
+use crate::blocking::blocking;
 use quorate_operations::route;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 use url::Url;
 
 /// Every overview asks, and a lookup can take a second.
 const MAX_AGE: Duration = Duration::from_mins(10);
+/// A network file system can hang.
+const STAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct OwnMachine {
@@ -19,14 +25,28 @@ impl OwnMachine {
     pub(super) async fn serves(&self, endpoint: &str) -> bool {
         let Ok(url) = Url::parse(endpoint) else { return false };
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let lookup = async { route::lookup(host).await.iter().flat_map(|address| address.parse()).any(is_own_address) };
+        self.cached(host, lookup).await
+    }
 
+    /// Whether `directory` shares its file system with the data directory or the operating system.
+    pub(super) async fn has_on_its_disk(&self, directory: &str, data_dir: &Path) -> bool {
+        let paths = [PathBuf::from(directory), data_dir.to_owned(), PathBuf::from("/")];
+        let compare = blocking(move || {
+            let [device, own @ ..] = paths.map(|path| path.metadata().ok().map(|metadata| metadata.dev()));
+            device.is_some() && own.contains(&device)
+        });
+        self.cached(directory, async { matches!(timeout(STAT_TIMEOUT, compare).await, Ok(Ok(true))) }).await
+    }
+
+    async fn cached(&self, place: &str, is_own: impl Future<Output = bool>) -> bool {
         let mut answers = self.answers.lock().await;
         answers.retain(|_, (at, _)| at.elapsed() < MAX_AGE);
-        if let Some((_, is_own)) = answers.get(host) {
+        if let Some((_, is_own)) = answers.get(place) {
             return *is_own;
         }
-        let is_own = route::lookup(host).await.iter().flat_map(|address| address.parse()).any(is_own_address);
-        answers.insert(host.to_owned(), (Instant::now(), is_own));
+        let is_own = is_own.await;
+        answers.insert(place.to_owned(), (Instant::now(), is_own));
         is_own
     }
 }

@@ -61,6 +61,12 @@ impl Backups {
         !matches!(location, VaultLocation::Local { directory } if Path::new(directory).starts_with(&self.config.data_dir))
     }
 
+    pub(super) async fn is_on_console_disk(&self, location: &VaultLocation) -> bool {
+        let VaultLocation::Local { directory } = location else { return false };
+        !self.is_outside_data_directory(location)
+            || self.own_machine.has_on_its_disk(directory, &self.config.data_dir).await
+    }
+
     /// The available storage outside the data directory, buckets first.
     async fn external_vaults(&self) -> Result<Vec<VaultStatus>, CoreError> {
         let mut vaults = self.store.vault_statuses().await?;
@@ -147,7 +153,9 @@ impl Backups {
     pub(super) async fn update_unprotected(&self, assets: BTreeMap<String, Asset>) -> Result<(), CoreError> {
         let mut copied = self.backed_up(None).await?;
         for vault in self.external_vaults().await? {
-            copied.extend(self.backed_up(Some(&vault.id)).await?);
+            if !self.is_on_console_disk(&vault.location).await {
+                copied.extend(self.backed_up(Some(&vault.id)).await?);
+            }
         }
 
         let mut unprotected = Unprotected::default();

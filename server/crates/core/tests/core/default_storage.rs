@@ -7,6 +7,7 @@ use quorate_core::backups::storage::NewVaultSecrets;
 use quorate_domain::backups::console_backup::NewConsoleSchedule;
 use quorate_domain::backups::continuous::ContinuousBackupSettings;
 use quorate_domain::backups::snapshots::{BackupSettings, DefaultVault, Encryption, NewVault, Vault};
+use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::{Problem, ProblemKind, VaultId};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +18,11 @@ const RECORD: ContinuousBackupSettings =
     ContinuousBackupSettings { enabled: true, vault: None, retention_hours: None, max_log_mib: None };
 
 async fn add_external<E>(fixture: &Fixture<E>) -> (TempDir, VaultId) {
-    let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir().unwrap();
+    add_directory(fixture, &std::env::temp_dir()).await
+}
+
+async fn add_directory<E>(fixture: &Fixture<E>, parent: &Path) -> (TempDir, VaultId) {
+    let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(parent).unwrap();
     let vault = fixture.create_vault(local_vault("offsite", dir.path()), Default::default()).await.unwrap();
     (dir, vault.id)
 }
@@ -27,11 +32,34 @@ async fn set_default(fixture: &Fixture, vault: Option<&VaultId>, move_schedules:
     fixture.console.backups.set_default_vault(&fixture.global_permit().await, &choice).await.unwrap();
 }
 
+async fn has_console_finding<E>(fixture: &Fixture<E>, code: FindingCode) -> bool {
+    fixture.console.monitoring.refresh().await.unwrap();
+    let findings = fixture.console.monitoring.findings(&fixture.global_permit().await);
+    findings.iter().any(|status| status.cluster.is_none() && status.finding.code == code)
+}
+
+#[tokio::test]
+async fn directory_beside_the_data_directory_protects_nothing() {
+    let fixture = Fixture::with_data(1, 0).await;
+    let (_dir, beside) = add_directory(&fixture, fixture.dir.path().parent().unwrap()).await;
+    set_default(&fixture, Some(&beside), false).await;
+    assert_eq!(fixture.take_snapshot().await.vault, beside);
+    assert!(fixture.backup_health().await.only_on_console_disk);
+
+    let backups = &fixture.console.backups;
+    backups.protect_console(&fixture.global_permit().await, Some(&beside)).await.unwrap();
+    backups.back_up_console_if_changed().await.unwrap();
+    assert!(backups.console_backups(&fixture.global_permit().await).await.unwrap().health.last_good.is_some());
+    assert!(has_console_finding(&fixture, FindingCode::ConsoleUnprotected).await);
+    fixture.console.stop().await;
+}
+
 #[tokio::test]
 async fn backups_go_to_the_default_storage_once_it_is_chosen() {
     let fixture = Fixture::with_data(1, 0).await;
     let (backups, local) = (&fixture.console.backups, fixture.vault().await.id);
-    let (_dir, offsite) = add_external(&fixture).await;
+    // This is another file system than the console's.
+    let (_dir, offsite) = add_directory(&fixture, Path::new("/dev/shm")).await;
     assert_eq!(fixture.take_snapshot().await.vault, local);
     assert!(fixture.backup_health().await.only_on_console_disk);
 
@@ -125,7 +153,9 @@ async fn generated_identity_can_be_read_until_it_is_saved() {
     let refusal = expect_problem(fixture.console.confirm_master_key_saved(&fixture.permit().await).await);
     assert!(refusal.title.contains("identity of offsite is not saved"), "{refusal:?}");
 
+    assert!(has_console_finding(&fixture, FindingCode::BackupKeyUnsaved).await);
     backups.confirm_vault_identity_saved(&manage, &id).await.unwrap();
+    assert!(!has_console_finding(&fixture, FindingCode::BackupKeyUnsaved).await);
     assert_eq!(expect_problem(backups.unsaved_vault_identity(&read, &id).await).kind, ProblemKind::Conflict);
     fixture.console.stop().await;
 }

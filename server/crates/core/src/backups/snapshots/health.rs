@@ -60,8 +60,12 @@ impl Backups {
 
     async fn external_backups(&self, cluster: Option<&ClusterId>) -> Result<Vec<Snapshot>, CoreError> {
         let vaults = self.store.vault_statuses().await?;
-        let local = vaults.iter().filter(|vault| !self.is_outside_data_directory(&vault.location));
-        let local: Vec<_> = local.map(|vault| vault.id.clone()).collect();
+        let mut local = Vec::new();
+        for vault in &vaults {
+            if self.is_on_console_disk(&vault.location).await {
+                local.push(vault.id.clone());
+            }
+        }
         if local.len() == vaults.len() {
             return Ok(Vec::new());
         }
