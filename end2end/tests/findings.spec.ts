@@ -87,6 +87,6 @@ test("findings name the causes of two faults, and their buttons repair them", as
   await expect(health).toHaveText("Healthy: 3 of 3 voters, can lose 1");
 
   await open(page, "/alerts");
-  await expect(alerts("Resolved")).toContainText(`Member down: ${failed.name}`, { timeout: 120_000 });
+  await expect(alerts("History").getByRole("row", { name: `Member down: ${failed.name}` })).toContainText("Resolved", { timeout: 120_000 });
   await shotsWideAndNarrow(page, "alerts-resolved");
 });

@@ -16,8 +16,9 @@ use leptos_router::hooks::use_query_map;
 use quorate_domain::ClusterId;
 use quorate_domain::monitoring::findings::{Alert, Finding, Severity};
 
-static RESOLVED_COLUMNS: [Column; 6] = [
+static RESOLVED_COLUMNS: [Column; 7] = [
     Column::text("Cluster"),
+    Column::text("Status"),
     Column::text("Severity"),
     Column::text("Alert"),
     Column::unsorted("Evidence"),
@@ -93,17 +94,22 @@ fn resolved_panel(page: RwSignal<AlertsPage>, filter: RwSignal<String>) -> AnyVi
         memo(move || page.with(|page| filtered(&page.resolved, &filter.get()).into_iter().map(resolved_row).collect()));
     let is_empty = memo(move || rows.with(Vec::is_empty));
     let table = move || match is_empty.get() {
-        true if filter.with(String::is_empty) => empty_text("No alert was resolved in the last 90 days."),
-        true => empty_text("No resolved alert on this page matches the filter."),
-        false => view! { <DataTable caption="Resolved" columns=&RESOLVED_COLUMNS rows=rows/> }.into_any(),
+        true if filter.with(String::is_empty) => empty_text("No alert has ended in the last 90 days."),
+        true => empty_text("No past alert on this page matches the filter."),
+        false => view! { <DataTable caption="History" columns=&RESOLVED_COLUMNS rows=rows/> }.into_any(),
     };
-    titled_panel("Resolved", table)
+    titled_panel("History", table)
 }
 
 fn resolved_row(alert: &Alert) -> Row {
     let duration = alert.resolved_at.map_or(0, |at| at.since(alert.started_at));
+    let (cluster, status) = match alert.cluster_removed {
+        true => (Cell::Text(alert.cluster_name.clone()), "Removed"),
+        false => (cluster_cell(alert.cluster.as_ref(), &alert.cluster_name), "Resolved"),
+    };
     let cells = vec![
-        cluster_cell(alert.cluster.as_ref(), &alert.cluster_name),
+        cluster,
+        Cell::Text(status.into()),
         Cell::badge(Tone::Quiet, severity_label(alert.finding.severity).1),
         Cell::Text(alert.finding.heading()),
         Cell::Text(alert.finding.brief()),

@@ -90,8 +90,12 @@ impl Monitoring {
             }
         }
         tx.commit().await?;
-        for Alert { cluster_name, finding, resolved_at, .. } in &changes {
-            let state = if resolved_at.is_some() { "resolved" } else { "firing" };
+        for Alert { cluster_name, finding, resolved_at, cluster_removed, .. } in &changes {
+            let state = match resolved_at {
+                Some(_) if *cluster_removed => "removed",
+                Some(_) => "resolved",
+                None => "firing",
+            };
             tracing::info!(
                 cluster = cluster_name,
                 code = finding.code.name(),

@@ -79,6 +79,7 @@ impl Notifications {
     /// Starts a task for each channel that has work and no task.
     async fn start_workers(&self) -> Result<(), CoreError> {
         let channels = self.store.channels().await?;
+        self.report_invalid_addresses(&channels).await?;
         let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
         workers.tasks.retain(|_, task| !task.is_finished());
         workers.resent.retain(|_, at| at.elapsed() < RESEND_INTERVAL);
@@ -103,6 +104,22 @@ impl Notifications {
             workers.tasks.insert(id.clone(), tokio::spawn(work.instrument(span)));
         }
         workers.channels = channels;
+        Ok(())
+    }
+
+    /// An earlier release can have accepted an address that the mail library now rejects. That must not first show in
+    /// an outage.
+    async fn report_invalid_addresses(&self, channels: &[Channel]) -> Result<(), CoreError> {
+        for channel in channels {
+            if channel.kind == ChannelKind::Smtp
+                && channel.failing_since.is_none()
+                && let Err(problem) = email::parse_addresses(&channel.settings)
+            {
+                let mut tx = self.store.begin().await?;
+                tx.record_delivery(&channel.id, Some(&problem.title), self.now()).await?;
+                tx.commit().await?;
+            }
+        }
         Ok(())
     }
 

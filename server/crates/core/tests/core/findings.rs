@@ -5,9 +5,12 @@ use quorate_core::{Actor, act};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
 use quorate_domain::etcd::version::RELEASE_DATA_DATE;
+use quorate_domain::ids::ChannelId;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode, NewSilence, Severity};
-use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SnapshotId, Timestamp};
-use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
+use quorate_domain::notifications::{ChannelKind, ChannelSettings};
+use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SecretId, SnapshotId, Timestamp};
+use quorate_etcd::etcd_client::{Client, ConnectOptions};
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7, EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::until::{until, until_some};
 
 /// Advances the console's clock by `seconds`, evaluates the findings and returns all alerts.
@@ -205,11 +208,108 @@ async fn old_release_list_is_reported_unless_the_check_is_off() {
     }
 }
 
+impl Fixture {
+    /// Changes authentication as etcdctl would, and returns whether an inspection then reports its loss.
+    async fn is_reported_after_setting_authentication(&self, is_enabled: bool) -> bool {
+        let (client, url) = (self.etcd.client(0), self.etcd.member(0).client_url());
+        if is_enabled {
+            client.add_user("root", &"secret".into()).await.unwrap();
+            client.grant_role("root", "root").await.unwrap();
+            client.set_auth_enabled(true).await.unwrap();
+        } else {
+            let login = ConnectOptions::new().with_user("root", "secret");
+            Client::connect([url], Some(login)).await.unwrap().auth_disable().await.unwrap();
+        }
+        self.reports_lost_authentication().await
+    }
+
+    async fn reports_lost_authentication(&self) -> bool {
+        self.console.monitoring.diagnose(&self.permit().await).await.unwrap();
+        has_finding(self, FindingCode::AuthenticationLost).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn authentication_that_is_turned_off_is_reported_until_it_is_back_or_accepted() {
+    let fixture = Fixture::with_data(1, 0).await;
+    assert!(!fixture.reports_lost_authentication().await, "it was never on");
+    assert!(!fixture.is_reported_after_setting_authentication(true).await);
+    assert!(fixture.is_reported_after_setting_authentication(false).await);
+
+    let fixture = fixture.restart().await;
+    fixture.wait_until_healthy(1).await;
+    assert!(fixture.reports_lost_authentication().await);
+    assert!(alerts_after(&fixture, 60).await.iter().any(|alert| alert.finding.code == FindingCode::AuthenticationLost));
+
+    let (monitoring, permit) = (&fixture.console.monitoring, fixture.permit().await);
+    monitoring.change_settings(&permit, |all| all.dismissed.push(FindingCode::AuthenticationLost)).await.unwrap();
+    assert!(!fixture.reports_lost_authentication().await);
+
+    assert!(!fixture.is_reported_after_setting_authentication(true).await);
+    assert!(fixture.is_reported_after_setting_authentication(false).await, "the acceptance covers one change");
+    assert!(!fixture.is_reported_after_setting_authentication(true).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn authentication_that_the_console_turns_off_is_not_reported() {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    for enabled in [true, false] {
+        let params = serde_json::json!({"cluster": fixture.id, "enabled": enabled});
+        let plan = fixture.plan(&Actor::cli(), "set_authentication", params).await.unwrap();
+        fixture.start(&Actor::cli(), &plan, "").await.unwrap();
+        let has_ended = async || fixture.store.unfinished_operation_summaries().await.unwrap().is_empty();
+        until(SETTLE_TIMEOUT, "the operation ends", has_ended).await;
+
+        assert!(!fixture.reports_lost_authentication().await);
+        assert_eq!(fixture.store.protections(&fixture.id).await.unwrap().enabled.len(), usize::from(enabled));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn alert_of_a_removed_cluster_is_not_called_resolved() {
+    let mut fixture = Fixture::with_data(1, 0).await;
+    fixture.etcd.member_mut(0).kill();
+    let alert = until_some(SETTLE_TIMEOUT, "an alert fires", async || alerts_after(&fixture, 1).await.pop()).await;
+
+    fixture.console.stop().await;
+    fixture.commit(async |tx| tx.unregister_cluster(&fixture.id).await).await;
+    let fixture = fixture.restart().await;
+    let (monitoring, permit) = (&fixture.console.monitoring, fixture.global_permit().await);
+    let ended = until_some(SETTLE_TIMEOUT, "the alert ends", async || {
+        fixture.clock.advance(1000);
+        monitoring.refresh().await.unwrap();
+        monitoring.alerts(&permit, AlertState::Resolved, None, None, 1).await.unwrap().pop()
+    })
+    .await;
+    assert_eq!((ended.id, ended.cluster_removed), (alert.id, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_address_that_the_mail_library_rejects_is_reported_before_any_alert() {
+    let fixture = Fixture::without_cluster().await;
+    for (n, name, to) in [(1, "valid", "ops@example.net"), (2, "old", "ops@mail_relay.example.net")] {
+        let settings = ChannelSettings { from: "q@example.net".into(), to: vec![to.into()], ..Default::default() };
+        let (id, secret) = (ChannelId::from_random([n; 10]), (&SecretId::from_random([n; 10]), &"{}".into()));
+        fixture
+            .commit(async |tx| tx.put_channel(&id, name, ChannelKind::Smtp, &settings, secret, Timestamp(0)).await)
+            .await;
+    }
+
+    let permit = fixture.global_permit().await;
+    let failing = until_some(SETTLE_TIMEOUT, "a channel fails", async || {
+        let mut findings = fixture.console.monitoring.findings(&permit);
+        findings.retain(|status| status.finding.code == FindingCode::ChannelFailing);
+        (!findings.is_empty()).then_some(findings)
+    })
+    .await;
+    assert_eq!(Vec::from_iter(failing.iter().map(|status| status.finding.subject.as_str())), ["old"]);
+    assert!(fixture.store.channels().await.unwrap()[0].last_error.contains("ops@mail_relay.example.net"));
+}
+
 async fn assert_only_failures_of_other_clients_are_reported(version: &str) {
     let fixture = Fixture::on_system_clock(EtcdCluster::start_version(version, 1).await, |_| {}).await;
     let own = fixture.etcd.client(0);
-    let mut other =
-        quorate_etcd::etcd_client::Client::connect([fixture.etcd.member(0).client_url()], None).await.unwrap();
+    let mut other = Client::connect([fixture.etcd.member(0).client_url()], None).await.unwrap();
     let future = quorate_etcd::etcd_client::GetOptions::new().with_revision(1000);
 
     let permit = fixture.permit::<act::ViewClusters>().await;
@@ -232,7 +332,6 @@ async fn assert_only_failures_of_other_clients_are_reported(version: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_only_failures_of_other_clients_are_reported() {
-    let versions = quorate_domain::etcd::version::LATEST_RELEASES.map(|version| version.to_string());
-    futures::future::join_all(versions[1..].iter().map(|v| assert_only_failures_of_other_clients_are_reported(v)))
+    futures::future::join_all([ETCD_3_5, ETCD_3_6, ETCD_3_7].map(assert_only_failures_of_other_clients_are_reported))
         .await;
 }

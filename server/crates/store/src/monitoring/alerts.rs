@@ -21,7 +21,7 @@ fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
         started_at: row.timestamp("started_at")?,
         resolved_at: row.timestamp_opt("resolved_at")?,
         silence: None,
-        cluster_removed: false,
+        cluster_removed: row.cell("cluster_removed")?,
     })
 }
 
@@ -92,9 +92,10 @@ impl Tx {
     /// Inserts the alert if its ID is 0, and otherwise updates its finding and resolution. Returns the ID.
     pub async fn save_alert(&mut self, alert: &Alert) -> Result<i64> {
         let query = sqlx::query(
-            "INSERT INTO alerts (id, cluster, cluster_name, labels, finding, started_at, resolved_at)
-             VALUES (nullif(?, 0), ?, ?, ?, ?, ?, ?)
-             ON CONFLICT (id) DO UPDATE SET finding = excluded.finding, resolved_at = excluded.resolved_at
+            "INSERT INTO alerts (id, cluster, cluster_name, labels, finding, started_at, resolved_at, cluster_removed)
+             VALUES (nullif(?, 0), ?, ?, ?, ?, ?, ?, ?)
+             ON CONFLICT (id) DO UPDATE SET finding = excluded.finding, resolved_at = excluded.resolved_at,
+                 cluster_removed = excluded.cluster_removed
              RETURNING id",
         )
         .bind(alert.id)
@@ -103,7 +104,8 @@ impl Tx {
         .bind(cells::json("labels", &alert.labels)?)
         .bind(cells::json("finding", &alert.finding)?)
         .bind(alert.started_at.0)
-        .bind(alert.resolved_at.map(|at| at.0));
+        .bind(alert.resolved_at.map(|at| at.0))
+        .bind(alert.cluster_removed);
         let rows = self.all(query, WRITE_ACTION).await?;
         rows.first().ok_or_else(|| StoreError::Corrupt { detail: "a saved alert has no ID".into() })?.cell("id")
     }
