@@ -92,8 +92,9 @@ impl Reversions {
             (false, true) => ". etcd has not worked with the present files yet.",
             (false, false) => ".",
         };
+        let warning = reversion.widens_access.then_some(" A revert would widen access.");
         let button = self.can_run.then(|| revert_button(self.review_path(members)));
-        view! { <li><p>{text}{time::ago(reversion.worked_at)}{note}</p>{button}</li> }.boxed()
+        view! { <li><p>{text}{time::ago(reversion.worked_at)}{note}{warning}</p>{button}</li> }.boxed()
     }
 }
 

@@ -87,7 +87,7 @@ impl Histories {
                 history.has_v2_keys = *has_keys;
             }
 
-            result.reversion = reversion(member, present.as_ref(), sets, history, circumstances);
+            result.reversion = reversion(member, &inspected.0, present.as_ref(), sets, history, circumstances);
             if blames_files(result, circumstances.failures, now) {
                 history.blame(is_proven, now);
             }
@@ -98,6 +98,7 @@ impl Histories {
 /// `None` if nothing would return, or if the plan would refuse.
 fn reversion(
     member: &InspectedMember,
+    members: &[InspectedMember],
     present: Option<&FileSet>,
     sets: &[ProvenSet],
     history: &History,
@@ -114,7 +115,7 @@ fn reversion(
     let next = member.diagnosis.input.as_ref()?.inspection.next.as_ref();
     let has_other_change = !variables.is_empty() || next.is_ok_and(|next| !next.mismatched_keys.is_empty());
     let target = if has_other_change { newest } else { revert_target(sets, present)? };
-    let preview = crate::revert::preview(member, target, circumstances.record);
+    let preview = crate::revert::preview(member, members, target, circumstances.record);
     if !preview.is_offered() && (preview.refusal.is_some() || variables.is_empty()) {
         return None;
     }
@@ -133,6 +134,7 @@ fn reversion(
         breaks_v2_clients: history.has_v2_keys
             && enables_v2(&target.files)
             && present.is_some_and(|files| !enables_v2(files)),
+        widens_access: preview.widens_access,
         files: preview.files,
         settings: preview.settings,
         variables,

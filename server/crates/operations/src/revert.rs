@@ -1,13 +1,19 @@
 //! Applies `domain::operations::revert::rule` to a member's files, without I/O. The plan adds what only the host knows.
 
+mod access;
+
+pub(crate) use access::{CaFiles, widened_access};
+
 use crate::config::settings::{data_dir, wal_dir};
 use crate::config::{ConfigFile, FileRole, MemberConfig, Reversal, SettingChange};
 use crate::diagnosis::InspectedMember;
 use crate::proven::{CertificateFile, FileSet, ProvenSet};
 use crate::steps::files::Ownership;
+use access::with_known_settings;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::monitoring::diagnosis::{CauseKind, Data};
+use quorate_domain::operations::revert::access::widened_settings;
 use quorate_domain::operations::revert::rule::{CertificateFacts, DataChoice, Listed, SettingFacts};
 use quorate_domain::operations::revert::{Preview, Reason};
 use std::collections::BTreeSet;
@@ -106,11 +112,22 @@ pub(crate) fn authorities(files: &FileSet) -> impl Iterator<Item = &str> {
 }
 
 /// What a revert of `member` to `set` would do. It assumes that the data is in the recorded directory, and fits.
-pub(crate) fn preview(member: &InspectedMember, set: &ProvenSet, record: &ClusterRecord) -> Preview {
-    try_preview(member, set, record).unwrap_or_else(|reason| Preview { refusal: Some(reason), ..Preview::default() })
+pub(crate) fn preview(
+    member: &InspectedMember,
+    members: &[InspectedMember],
+    set: &ProvenSet,
+    record: &ClusterRecord,
+) -> Preview {
+    try_preview(member, members, set, record)
+        .unwrap_or_else(|reason| Preview { refusal: Some(reason), ..Preview::default() })
 }
 
-fn try_preview(member: &InspectedMember, set: &ProvenSet, record: &ClusterRecord) -> Result<Preview, Reason> {
+fn try_preview(
+    member: &InspectedMember,
+    members: &[InspectedMember],
+    set: &ProvenSet,
+    record: &ClusterRecord,
+) -> Result<Preview, Reason> {
     let (Some(host), Some(input)) = (&member.host, &member.diagnosis.input) else { return Ok(Preview::default()) };
     let listed = |member: &ClusterMemberRecord| Listed {
         name: member.name.clone(),
@@ -129,7 +146,10 @@ fn try_preview(member: &InspectedMember, set: &ProvenSet, record: &ClusterRecord
     let Some(present) = &host.config else {
         facts.corrections()?;
         let files = set.files.config.iter().map(|file| file.path.clone()).collect();
-        return Ok(Preview { files, refusal: start_refusal(member, None), ..Preview::default() });
+        let running = input.inspection.running.as_ref().map(|etcd| with_known_settings(&set.files.settings, etcd));
+        let widens_access =
+            running.is_some_and(|now| !widened_settings(&now, &set.files.settings, &member.record.peer_url).is_empty());
+        return Ok(Preview { files, widens_access, refusal: start_refusal(member, None), ..Preview::default() });
     };
 
     let reversal = Reversal::of(present, &set.files.config).map_err(|_| Reason::Uneditable)?;
@@ -144,10 +164,16 @@ fn try_preview(member: &InspectedMember, set: &ProvenSet, record: &ClusterRecord
 
     let Reverted { config, kept } = reverted(&reversal, &facts)?;
     let mut files: Vec<String> = reversal.changed_files(&config).iter().map(|file| file.path.clone()).collect();
-    files.extend(changed_tls_paths(&FileSet::of(member).unwrap_or_default(), &set.files, input.now));
+    let present_files = FileSet::of(member).unwrap_or_default();
+    files.extend(changed_tls_paths(&present_files, &set.files, input.now));
     files.extend(blocking_directories(member, &set.files).into_iter().map(|(path, ..)| path.clone()));
     let (settings, refusal) = (changed_settings(present, &config), start_refusal(member, Some(&config)));
-    Ok(Preview { files, settings, kept, refusal })
+
+    let mut cas = CaFiles { present: CaFiles::of(&present_files), after: CaFiles::of(&set.files) };
+    // A revert never writes the system's bundle.
+    cas.after.extend(cas.present.clone().into_iter().filter(|(path, _)| crate::certificates::is_system_bundle(path)));
+    let widens_access = !widened_access(member, members, (&config, &set.files), &cas, input.now).is_empty();
+    Ok(Preview { files, settings, kept, refusal, widens_access })
 }
 
 fn changed_tls_paths(present: &FileSet, proven: &FileSet, now: Timestamp) -> Vec<String> {

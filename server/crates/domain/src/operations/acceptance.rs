@@ -142,6 +142,12 @@ pub const ABANDONED_WRITES: Acceptance =
 
 pub const REPEATED_REVERT: Acceptance = Acceptance::listed(&[Kind::RevertChange], "repeated_revert", "Revert again");
 
+pub const WIDER_ACCESS: Acceptance =
+    Acceptance::listed(&[Kind::RevertChange], "wider_access", "Accept the wider access");
+
+pub const EARLIER_BACKUP: Acceptance =
+    Acceptance::listed(&[Kind::UndoChanges], "earlier_backup", "Use this earlier backup");
+
 /// It is given with the confirmation, so no plan offers it.
 pub const PLAIN_HTTP_CLIENTS: Acceptance =
     Acceptance::listed(&[Kind::EnableTls], "plain_http_clients", "Accept that these clients lose access");
@@ -171,6 +177,8 @@ const ALL: &[Acceptance] = &[
     CA_WITHOUT_OVERLAP,
     ABANDONED_WRITES,
     REPEATED_REVERT,
+    WIDER_ACCESS,
+    EARLIER_BACKUP,
 ];
 
 impl Acceptance {

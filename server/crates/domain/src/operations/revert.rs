@@ -1,5 +1,7 @@
-//! Returns members to the files with which they last worked. [`rule`] decides what may return.
+//! Returns members to the files with which they last worked. [`rule`] decides what may return, and [`access`] what
+//! needs the user's acceptance.
 
+pub mod access;
 pub mod rule;
 
 use crate::ids::ClusterId;
@@ -89,6 +91,7 @@ pub struct Preview {
     /// The settings and files that would not return.
     pub kept: Vec<(String, Reason)>,
     pub refusal: Option<Reason>,
+    pub widens_access: bool,
 }
 
 impl Preview {

@@ -215,3 +215,18 @@ async fn removed_client_tls_returns_and_a_second_revert_does_not_remove_it_again
     let again = cluster.plan("revert_change", cluster.revert_params(&[1])).await;
     assert_check(&again, "revert", "fail", "its files have not changed");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_revert_of_a_hardening_needs_acceptance() {
+    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let original = cluster.run_script(1, "cat $conf").await;
+    cluster.run_script(1, "echo ETCD_TLS_MIN_VERSION=TLS1.3 >>$conf; echo ETCD_HOST_WHITELIST=db1 >>$conf").await;
+
+    let mut params = cluster.revert_params(&[1]);
+    let plan = cluster.plan("revert_change", params.clone()).await;
+    assert_check(&plan, "wider_access", "fail", "host-whitelist would be less strict; tls-min-version");
+
+    params["accept"] = json!(["wider_access"]);
+    cluster.run("revert_change", params).await;
+    assert_eq!(cluster.run_script(1, "cat $conf").await, original);
+}

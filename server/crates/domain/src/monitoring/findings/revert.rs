@@ -39,6 +39,8 @@ pub struct Reversion {
     pub has_returned: bool,
     /// Whether the change turns off the v2 API, although clients kept keys there.
     pub breaks_v2_clients: bool,
+    /// Whether the revert would admit clients or peers that the present files reject.
+    pub widens_access: bool,
 }
 
 impl Reversion {
@@ -77,6 +79,8 @@ impl Reversion {
         let is_timeout = |name: &String| name == "election-timeout" || name == "heartbeat-interval";
         match code {
             Code::FrequentElections => self.has_service || self.settings.iter().any(is_timeout),
+            // Rejecting a client can be the purpose of the change.
+            Code::RejectedClients => false,
             code => code.policy().is_failure,
         }
     }
@@ -113,8 +117,9 @@ fn explains_member(member: &MemberDiagnosis, now: Timestamp) -> bool {
 }
 
 /// Whether `failures` show that the cluster is unwell now. Elections count for an hour, and two rollouts cause enough.
+/// Rejected clients must not keep a hardening from becoming the state to return to.
 pub fn prevents_proof(failures: &[Code]) -> bool {
-    failures.iter().any(|code| *code != Code::FrequentElections)
+    failures.iter().any(|code| !matches!(code, Code::FrequentElections | Code::RejectedClients))
 }
 
 /// Whether a finding blames the member's present files. `failures` are those of a cluster whose members all work.
@@ -186,9 +191,10 @@ fn is_suspect(member: &MemberDiagnosis, finding: &Finding, observed: &ClusterObs
 /// Makes the revert the fix of `finding`, in place of any fix or advice that corrects only a part of the change.
 pub(super) fn offer(finding: &mut Finding, observed: &ClusterObservation<'_>) {
     let candidates = candidates(observed);
-    let all = || candidates.iter().filter_map(|member| member.reversion.as_ref());
+    let all = || candidates.iter().filter_map(|member| member.reversion.as_ref()).filter(|one| !one.widens_access);
     let suspects = candidates.iter().filter(|member| is_suspect(member, finding, observed));
-    let suspects: Vec<&Reversion> = suspects.filter_map(|member| member.reversion.as_ref()).collect();
+    let (widening, suspects): (Vec<&Reversion>, Vec<&Reversion>) =
+        suspects.filter_map(|member| member.reversion.as_ref()).partition(|one| one.widens_access);
 
     let mut members: Vec<String> =
         suspects.iter().flat_map(|suspect| suspect.members_with_same_change(all())).collect();
@@ -196,6 +202,9 @@ pub(super) fn offer(finding: &mut Finding, observed: &ClusterObservation<'_>) {
     members.dedup();
     let is_outage = finding.code.policy().input == Input::Availability;
     if members.is_empty() || (is_outage && !restores_quorum(&members, observed)) {
+        if !widening.is_empty() {
+            finding.add_sentence("Reverting the last change would widen access. You can review it on the Config tab.");
+        }
         return;
     }
 

@@ -51,7 +51,7 @@ pub struct Correction {
 }
 
 /// The settings of one port.
-struct Port {
+pub(super) struct Port {
     listen: &'static str,
     advertise: &'static str,
     default: &'static str,
@@ -60,7 +60,7 @@ struct Port {
     compares_address: bool,
 }
 
-const PEER: Port = Port {
+pub(super) const PEER: Port = Port {
     listen: "listen-peer-urls",
     advertise: "initial-advertise-peer-urls",
     default: "http://localhost:2380",
@@ -68,7 +68,7 @@ const PEER: Port = Port {
     compares_address: true,
 };
 
-const CLIENT: Port = Port {
+pub(super) const CLIENT: Port = Port {
     listen: "listen-client-urls",
     advertise: "advertise-client-urls",
     default: "http://localhost:2379",
@@ -76,21 +76,21 @@ const CLIENT: Port = Port {
     compares_address: false,
 };
 
-fn items(list: &str) -> impl Iterator<Item = &str> {
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(|item| item.trim().trim_end_matches('/'))
 }
 
-fn has_tls(url: &str) -> bool {
+pub(super) fn has_tls(url: &str) -> bool {
     url.starts_with("https:")
 }
 
 impl Port {
-    fn listeners<'s>(&self, settings: &'s Settings) -> impl Iterator<Item = &'s str> + use<'s> {
+    pub(super) fn listeners<'s>(&self, settings: &'s Settings) -> impl Iterator<Item = &'s str> + use<'s> {
         items(settings.get(self.listen).map_or(self.default, String::as_str))
     }
 
     /// Whether `settings` advertise or serve one of the `listed` URLs.
-    fn fits(&self, settings: &Settings, listed: &[String]) -> bool {
+    pub(super) fn fits(&self, settings: &Settings, listed: &[String]) -> bool {
         let serves = |own: &str, url: &str| {
             let (Ok((own_address, own_port)), Ok((address, port))) = (split_url(own), split_url(url)) else {
                 return false;

@@ -6,7 +6,7 @@ use crate::certificates::{self, TlsFiles, TrustedCaFile};
 use crate::config::MemberConfig;
 use crate::effect::{Action, Issuer, PkiWork, Run};
 use crate::proven::{CertificateFile, FileSet};
-use crate::revert::{authorities, authority_facts, has_same_certificates, is_successor};
+use crate::revert::{CaFiles, authorities, authority_facts, has_same_certificates, is_successor};
 use crate::steps::ReversibleActions;
 use crate::steps::files::{self, Ownership};
 use quorate_domain::Timestamp;
@@ -52,6 +52,7 @@ pub(super) struct TlsRevert {
     pub paths: Vec<String>,
     pub kept: Vec<(String, Reason)>,
     pub watched: Vec<String>,
+    pub cas: CaFiles,
 }
 
 pub(super) struct TlsCase<'a> {
@@ -122,6 +123,8 @@ impl TlsCase<'_> {
                     pem = &now.pem;
                 }
             }
+            revert.cas.present.insert(old.path.clone(), now.pem.clone());
+            revert.cas.after.insert(old.path.clone(), pem.clone());
             let (path, ownership) = (old.path.clone(), old.ownership.clone());
             trust.trust.push(TrustedCaFile { sides: Vec::new(), path, ownership, pem: pem.clone(), cas: Vec::new() });
         }

@@ -9,7 +9,7 @@ use crate::error::CallError;
 use crate::membership::PlanningContext;
 use crate::proven::{FileSet, ProvenSet, revert_target};
 use crate::reversions::lacks_binary;
-use crate::revert::{self, Reverted};
+use crate::revert::{self, CaFiles, Reverted};
 use crate::steps::HOST_DIR;
 use crate::survivor;
 use futures::future::join_all;
@@ -19,7 +19,7 @@ use quorate_domain::clusters::quorum::quorum;
 use quorate_domain::etcd::conf::OVERRIDE_DROP_IN;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::{NextStartConfig, pending_settings};
-use quorate_domain::operations::acceptance::{ABANDONED_WRITES, REPEATED_REVERT};
+use quorate_domain::operations::acceptance::{ABANDONED_WRITES, REPEATED_REVERT, WIDER_ACCESS};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::revert::rule::{
     self, DataChoice, Listed, Membership, ProcessFacts, Restart, SettingFacts, StoredData,
@@ -355,6 +355,8 @@ impl Survey<'_> {
             return Err(reason.into());
         }
 
+        let mut checks = self.checks(one, set, choice, &paths).await?;
+        checks.extend(self.access_check(one.member, &config, proven, tls.cas));
         let mut watched = reversal.watched_paths();
         watched.extend(tls.watched);
         Ok(Revert {
@@ -362,12 +364,27 @@ impl Survey<'_> {
             settings: one.present.map(|present| revert::changed_settings(present, &config)).unwrap_or_default(),
             files: reversal.write(&config, token).then(tls.work),
             unchanged_guard: host::unchanged_guard(one.host, &watched).await?,
-            checks: self.checks(one, set, choice, &paths).await?,
+            checks,
             config,
             paths,
             kept,
             restart,
         })
+    }
+
+    fn access_check(
+        &self,
+        member: &InspectedMember,
+        after: &MemberConfig,
+        proven: &FileSet,
+        mut cas: CaFiles,
+    ) -> Option<Check> {
+        // The present settings can name other CA files than the earlier ones.
+        cas.present.extend(FileSet::of(member).iter().flat_map(CaFiles::of));
+        let widened = revert::widened_access(member, self.members, (after, proven), &cas, self.now);
+        let message = format!("the revert would widen access: {}", widened.join("; "));
+        let advice = "Correct the files on the host instead, and keep these restrictions";
+        (!widened.is_empty()).then(|| WIDER_ACCESS.failure(&member.record.name, message, advice))
     }
 
     async fn checks(

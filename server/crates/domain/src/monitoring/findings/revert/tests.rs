@@ -211,6 +211,28 @@ fn failure_of_a_working_cluster_keeps_a_fix_of_its_own() {
 }
 
 #[test]
+fn revert_is_never_the_fix_for_rejected_clients() {
+    let cluster = Cluster::new(3).changed(0, "cert-file");
+    assert!(!cluster.is_offered_for(Finding::new(Code::RejectedClients, Severity::Warning, "etcd rejected them.")));
+
+    let failures = [Code::RejectedClients];
+    assert!(!blames_files(&cluster.diagnosis.members[0], &failures, cluster.view.taken_at));
+    assert!(!prevents_proof(&failures));
+}
+
+#[test]
+fn no_finding_offers_a_revert_that_widens_access() {
+    let widening = |cluster: Cluster, index| cluster.with(index, |reversion, _| reversion.widens_access = true);
+    let cluster = widening(member_down(), 2);
+    assert_eq!(cluster.offer(), None);
+    assert!(cluster.observe(evaluate).findings.iter().any(|finding| finding.evidence.contains("would widen access")));
+
+    assert_eq!(widening(member_down().changed(0, "log-level"), 0).reverted(), [2]);
+    let working = widening(Cluster::new(3).changed(0, "client-cert-auth"), 0);
+    assert!(!working.is_offered_for(Finding::new(Code::RequestsFailing, Severity::Warning, "It fails.")));
+}
+
+#[test]
 fn elections_blame_only_a_change_that_can_cause_them() {
     for (setting, is_offered) in [("election-timeout", true), ("heartbeat-interval", true), ("enable-v2", false)] {
         let finding = Finding::new(Code::FrequentElections, Severity::Warning, "Five elections.");
