@@ -158,8 +158,8 @@ async fn only_foreign_deletions_of_keys_without_a_lease_are_a_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_only_foreign_deletions_are_a_loss_on_the_latest_releases() {
-    for version in &quorate_domain::etcd::version::LATEST_RELEASES[2..] {
-        assert_only_foreign_deletions_are_a_loss(&version.to_string()).await;
+    for version in [quorate_testkit::etcd::ETCD_3_6, quorate_testkit::etcd::ETCD_3_7] {
+        assert_only_foreign_deletions_are_a_loss(version).await;
     }
 }
 
@@ -215,7 +215,9 @@ async fn fix_brings_an_application_back_from_the_snapshot_and_keeps_later_writes
     let (finding, actor) = (fixture.wait_for_loss(Code::KeysDeleted).await, Actor::cli());
     assert_eq!(finding.severity, Severity::Warning);
 
-    let plan = fixture.plan(&actor, "undo_changes", finding.fix_params.unwrap()).await.unwrap();
+    let mut params = finding.fix_params.unwrap();
+    params["accept"] = "earlier_backup".into();
+    let plan = fixture.plan(&actor, "undo_changes", params).await.unwrap();
     fixture.start(&actor, &plan, "").await.unwrap();
     until(SETTLE_TIMEOUT, "the undo ends the loss", async || fixture.losses().await.is_empty()).await;
     assert_eq!(fixture.value("/apps/billing/29").await.as_deref(), Some("1"));

@@ -10,6 +10,7 @@ use crate::plan::{Plan, Warning};
 use quorate_domain::backups::continuous::EarlierState;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_PREFIX, Key, UndoChangesParams};
+use quorate_domain::operations::acceptance::EARLIER_BACKUP;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_keys::bulk::read_existing;
@@ -72,7 +73,7 @@ impl UndoPreview {
         checks
     }
 
-    fn describe_source(&self, plan: &mut Plan) {
+    fn describe_source(&self, plan: &mut Plan, is_named: bool) {
         let revision = self.last_checked_revision;
         plan.notes.push(format!("Source: {}.", self.source));
         match &self.earlier {
@@ -92,7 +93,10 @@ impl UndoPreview {
                      deleted on purpose after that revision also return"
                 );
                 let advice = format!("Check the keys to recreate. The deletion cannot be read from a backup: {reason}");
-                plan.checks.push(Check::new("source", "", Verdict::Warn, message, advice));
+                plan.checks.push(match is_named {
+                    true => Check::new(EARLIER_BACKUP.check, "", Verdict::Warn, message, advice),
+                    false => EARLIER_BACKUP.failure("", message, &advice),
+                });
             }
         }
     }
@@ -222,7 +226,7 @@ fn build_plan(
             }
             plan.warnings.extend(preview.has_kubernetes_keys.then(bulk::kubernetes_warning));
             plan.expected_seconds = bulk::estimated_seconds(preview.keys * 3);
-            preview.describe_source(&mut plan);
+            preview.describe_source(&mut plan, params.snapshot.is_some());
         }
         Err(reason) => {
             let advice = "Check that the cluster is reachable, and that its continuous backup or a snapshot has these \

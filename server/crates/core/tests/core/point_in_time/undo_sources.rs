@@ -31,8 +31,20 @@ fn assert_mentions(plan: &PlanView, text: &str) {
     assert!(json.contains(text), "{text}: {json}");
 }
 
-fn warns_about_source(plan: &PlanView) -> bool {
-    plan.checks.iter().any(|check| check.name == "source" && check.verdict == Verdict::Warn)
+fn earlier_backup_verdict(plan: &PlanView) -> Option<Verdict> {
+    plan.checks.iter().find(|check| check.name == "earlier_backup").map(|check| check.verdict)
+}
+
+/// Plans the undo of a deletion that only an earlier backup can undo. It must not start without `choice`.
+async fn plan_with_choice(fixture: &Fixture, deleted: u64, (parameter, choice): (&str, Value)) -> PlanView {
+    let unchosen = plan_undo(fixture, (deleted, deleted), true).await;
+    assert_eq!((earlier_backup_verdict(&unchosen), unchosen.can_start()), (Some(Verdict::Fail), false));
+
+    let mut params = undo_params(fixture, (deleted, deleted), true);
+    params[parameter] = choice;
+    let plan = fixture.plan(&Actor::cli(), "undo_changes", params).await.unwrap();
+    assert_eq!((earlier_backup_verdict(&plan), plan.can_start()), (Some(Verdict::Warn), true));
+    plan
 }
 
 /// Lists all keys as `key=value`.
@@ -73,7 +85,7 @@ async fn deleted_keys_return_from_the_log_with_their_last_values_and_other_write
 
     let plan = plan_undo(&fixture, (from, to), true).await;
     assert_mentions(&plan, "Source: the continuous backup, recorded until");
-    assert!(!warns_about_source(&plan));
+    assert_eq!(earlier_backup_verdict(&plan), None);
     run_to_completion(&fixture, &plan).await;
     assert_eq!(all_keys(&fixture).await, "/app/a=2 /app/a2=created /app/b=kept");
     fixture.console.stop().await;
@@ -128,11 +140,11 @@ async fn deleted_keys_return_from_the_last_snapshot_after_a_compaction() {
     let refused = fixture.plan(&actor(Role::Operator, vec![rule]), "undo_changes", params).await;
     assert_eq!(refused.unwrap_err().kind, ProblemKind::Forbidden);
 
-    let plan = plan_undo(&fixture, (deleted, deleted), true).await;
+    plan_with_choice(&fixture, deleted, ("snapshot", json!(before.id))).await;
+    let plan = plan_with_choice(&fixture, deleted, ("accept", json!(["earlier_backup"]))).await;
     assert_mentions(&plan, &format!("Source: the snapshot {}, taken at", before.name));
     assert_mentions(&plan, "(3 hours ago)");
     assert_mentions(&plan, "2 to recreate, 1 to skip (changed later), 1 to skip (leased)");
-    assert!(warns_about_source(&plan));
     fixture.put("/app/reviewed", "new").await;
     run_to_completion(&fixture, &plan).await;
     assert_eq!(all_keys(&fixture).await, "/app/a=old /app/later=new /app/reviewed=new");
@@ -149,8 +161,7 @@ async fn soak_deleted_keys_return_from_a_log_that_ends_before_the_deletion() {
     let deleted = delete_keys(&fixture, "/app/").await;
     fixture.compact(deleted).await;
 
-    let plan = plan_undo(&fixture, (deleted, deleted), true).await;
-    assert!(warns_about_source(&plan));
+    let plan = plan_with_choice(&fixture, deleted, ("accept", json!(["earlier_backup"]))).await;
     run_to_completion(&fixture, &plan).await;
     assert_eq!(all_keys(&fixture).await, "/app/a=2 /other=1");
     fixture.console.stop().await;
