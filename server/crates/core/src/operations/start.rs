@@ -239,6 +239,13 @@ impl Operations {
         for (predecessor, inheritance) in &predecessors {
             tx.inherit_roles(&cluster, predecessor, *inheritance).await?;
         }
+        // The masks apply before the first key arrives, and stay after a rollback.
+        if let Some(snapshot) = plan.params().and_then(|params| params.references().snapshot.cloned())
+            && let Some(source) = tx.snapshot(&snapshot).await?.and_then(|row| row.owning_cluster().cloned())
+            && tx.inherit_masks(&cluster, &source).await?
+        {
+            detail.push_str(", with the masks of the snapshot's cluster");
+        }
         let mut ended = Vec::new();
         // An operation that ends returns the claims that it borrowed, so it comes before their lender.
         for (other, takeover) in superseded.into_iter().rev() {

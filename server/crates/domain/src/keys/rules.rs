@@ -124,6 +124,16 @@ impl KeySettings {
         self.masked.iter().any(|prefix| prefix.as_bytes() == SECRETS_PREFIX.as_bytes())
     }
 
+    /// These settings, changed so that they also hide the values and names that `source` hides.
+    pub fn with_masks_of(&self, source: &Self) -> Self {
+        let missing = source.masked.iter().filter(|prefix| !self.masked.contains(prefix));
+        Self {
+            masked: self.masked.iter().chain(missing).cloned().collect(),
+            hash_in_audit: self.hash_in_audit || source.hash_in_audit,
+            undo_hours: self.undo_hours,
+        }
+    }
+
     /// Returns the first invalid field and its error message.
     pub fn validation_error(&self) -> Option<(&'static str, String)> {
         if self.masked.len() > MAX_MASKED_PREFIXES {

@@ -211,8 +211,10 @@ fn warnings(
     warnings.extend(restoring::bump_warning(params.bump));
     if snapshot.cluster.as_ref() != Some(&record.id) {
         let origin = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
-        warnings
-            .push(Warning::Declared(format!("This snapshot was not taken from {}. It is from {origin}.", record.name)));
+        warnings.push(Warning::Declared(format!(
+            "This snapshot was not taken from {}. It is from {origin}, whose masked prefixes stay masked.",
+            record.name
+        )));
     }
     warnings
 }

@@ -2,7 +2,7 @@
 //! with the user, but outlive their cluster. `quorate_domain::access` evaluates them.
 
 use crate::database::cells::{self, RowExt};
-use crate::database::tx::{Query, RowReader};
+use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::keys::{Key, KeyRule, KeySettings};
 use quorate_domain::{ClusterId, UserId};
@@ -28,8 +28,9 @@ async fn fetch_rules(db: &mut impl RowReader, user: &UserId) -> Result<Vec<KeyRu
     db.all(query.bind(user.as_str()), READ_ACTION).await?.iter().map(rule_from_row).collect()
 }
 
-fn select_settings(cluster: &ClusterId) -> Query {
-    sqlx::query("SELECT settings FROM key_settings WHERE cluster = ?").bind(cluster.as_str())
+async fn fetch_settings(db: &mut impl RowReader, cluster: &ClusterId) -> Result<Option<KeySettings>> {
+    let query = sqlx::query("SELECT settings FROM key_settings WHERE cluster = ?").bind(cluster.as_str());
+    db.optional(query, "reading key settings").await?.map(|row| row.json("settings")).transpose()
 }
 
 #[quorate_macros::boxed_futures]
@@ -41,8 +42,7 @@ impl Store {
 
     /// A cluster's key settings, or `None` if they were never set.
     pub async fn key_settings(&self, cluster: &ClusterId) -> Result<Option<KeySettings>> {
-        let row = self.reader().optional(select_settings(cluster), "reading key settings").await?;
-        row.map(|row| row.json("settings")).transpose()
+        fetch_settings(&mut self.reader(), cluster).await
     }
 }
 
@@ -76,6 +76,16 @@ impl Tx {
             self.execute(query, UPDATE_ACTION).await?;
         }
         Ok(())
+    }
+
+    /// Adds the masks of `source` to those of `cluster`. Returns whether its settings changed.
+    pub async fn inherit_masks(&mut self, cluster: &ClusterId, source: &ClusterId) -> Result<bool> {
+        let own = fetch_settings(self, cluster).await?.unwrap_or_default();
+        let merged = own.with_masks_of(&fetch_settings(self, source).await?.unwrap_or_default());
+        if merged != own {
+            self.set_key_settings(cluster, &merged).await?;
+        }
+        Ok(merged != own)
     }
 
     pub async fn set_key_settings(&mut self, cluster: &ClusterId, settings: &KeySettings) -> Result<()> {

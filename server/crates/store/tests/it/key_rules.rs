@@ -74,3 +74,24 @@ async fn key_settings_are_replaced_by_the_latest_write() {
     }
     assert_eq!(f.store.key_settings(&cluster_id("other")).await.unwrap(), None);
 }
+
+#[tokio::test]
+async fn inherited_masks_are_added_to_a_clusters_own() {
+    let f = Fixture::new().await;
+    let [target, source, unset] = ["target", "source", "unset"].map(cluster_id);
+    let settings = |masked: &[&str], hash_in_audit, undo_hours| KeySettings {
+        masked: masked.iter().map(|prefix| Key::raw(prefix)).collect(),
+        hash_in_audit,
+        undo_hours,
+    };
+    let mut tx = f.store.begin().await.unwrap();
+    tx.set_key_settings(&target, &settings(&["/own/", "/both/"], false, 1)).await.unwrap();
+    tx.set_key_settings(&source, &settings(&["/both/", "/pay/"], true, 720)).await.unwrap();
+    for (from, has_changed) in [(&source, true), (&source, false), (&target, false), (&unset, true)] {
+        assert_eq!(tx.inherit_masks(&target, from).await.unwrap(), has_changed);
+    }
+    tx.commit().await.unwrap();
+
+    let expected = settings(&["/own/", "/both/", "/pay/", "/registry/secrets/"], true, 1);
+    assert_eq!(f.store.key_settings(&target).await.unwrap(), Some(expected));
+}
