@@ -69,7 +69,7 @@ test("the primary buttons add an application for Patroni and for each folder", a
   } finally {
     // The page must not ask for a cluster that is gone.
     await page.goto("about:blank");
-    if (cluster) await server.api.call("DELETE", `/clusters/${cluster}`);
+    if (cluster) await server.api.call("DELETE", `/clusters/${cluster}?accept=ca_key,root_login`);
     await etcd.stop();
   }
 });

@@ -175,7 +175,7 @@ export const test = base.extend<Test, Worker>({
 /** Reinstalls the hosts and takes out of the console what it knew of the old ones. */
 async function wipe(server: Worker["console"], numbers: number[]): Promise<LabHost[]> {
   server.standing = undefined;
-  for (const cluster of await server.api.list("/clusters")) await server.api.call("DELETE", `/clusters/${cluster.id}`);
+  for (const cluster of await server.api.list("/clusters")) await server.api.call("DELETE", `/clusters/${cluster.id}?accept=ca_key,root_login`);
   lab(["wipe", ...numbers]);
   noteUsed(numbers);
   for (const host of await server.api.list("/hosts")) await server.api.call("DELETE", `/hosts/${host.id}`);

@@ -81,7 +81,7 @@ test("what a page hides the server refuses: a viewer's own requests answer 403",
   const requests: [string, object][] = [
     ["add_hosts", { hosts: [{ target: "ops@10.77.0.19:22", name: "x" }], sudo_password: null, lines: { known_hosts: "" } }],
     ["check_host", { id: host }], ["forget_host", { id: host }], ["trust_host", { id: host, fingerprints: [] }],
-    ["forget_cluster", { id: cluster.id }], ["audit", { filter: {}, before: null }], ["verify_audit", { anchor: "" }], ["users", {}],
+    ["forget_cluster", { id: cluster.id, accepted: [] }], ["audit", { filter: {}, before: null }], ["verify_audit", { anchor: "" }], ["users", {}],
     ["invite_user", { name: "eve", role: "admin" }], ["plan", { plan: { kind: "install_cluster", params: {} } }],
     ["apply_action", { id: cluster.operation, choice: "retry" }],
   ];

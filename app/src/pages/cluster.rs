@@ -43,7 +43,7 @@ use crate::clock::Clock;
 use crate::components::clusters::timeline::TimelineEntry;
 use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::{Cell, DataTable, empty_state_with_action, fact_list, panel_head, problem_page};
-use crate::components::forms::{ConfirmDialog, Field};
+use crate::components::forms::{CheckBox, ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
 use crate::components::{RequestTask, denied, load};
@@ -59,6 +59,7 @@ use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{ClusterView, ConnectionMode, HealthReason};
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::operations::OperationKind;
@@ -341,9 +342,28 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     // Another user can rename the cluster, and give its name to a different one.
     let name = memo(move || view.with(|v| v.name.clone()));
-    let name_mismatch = Signal::derive(move || typed_name.get() != name.get());
+    let losses = RwSignal::new(None::<Vec<CredentialLoss>>);
+    let choices = CredentialLoss::ALL.map(|loss| (loss, RwSignal::new(false)));
+    let required = move || {
+        let losses = losses.get().unwrap_or_default();
+        Vec::from_iter(choices.into_iter().filter(|(loss, _)| losses.contains(loss)))
+    };
+    Effect::new(move |_| {
+        if open.get() {
+            let id = view.with_untracked(|v| v.id.clone());
+            task.load(losses, move || rpc::clusters::credential_losses(id));
+        }
+    });
+    let loss_field = |(loss, is_accepted): (CredentialLoss, RwSignal<bool>)| {
+        view! { <p>{loss.message()}</p><CheckBox label=loss.label() name=loss.name() value=is_accepted/> }.boxed()
+    };
+    let is_incomplete = Signal::derive(move || {
+        typed_name.get() != name.get() || required().iter().any(|(_, is_accepted)| !is_accepted.get())
+    });
     let remove = task.callback(move || async move {
-        rpc::clusters::forget_cluster(id).await?;
+        let accepted = choices.iter().filter(|(_, is_accepted)| is_accepted.get_untracked()).map(|(loss, _)| *loss);
+        let accepted = Vec::from_iter(accepted);
+        rpc::clusters::forget_cluster(id, accepted).await?;
         // If the event stream is connected, its `ClusterGone` event redirects this browser tab and all others.
         if live.is_offline() {
             toasts.show(REMOVED_MESSAGE);
@@ -353,10 +373,10 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     });
     let title = Signal::derive(move || format!("Remove {} from the console?", name.get()));
     view! {
-        <ConfirmDialog open=open title=title confirm_label="Remove from console" task=task disabled=name_mismatch on_confirm=remove>
+        <ConfirmDialog open=open title=title confirm_label="Remove from console" task=task disabled=is_incomplete on_confirm=remove>
             <p>"The console stops monitoring this cluster. Hosts, members and data are not changed."</p>
-            <p>"Its CA key and access restrictions stay with its snapshots, and return if you adopt it again. \
-             If it has no snapshot, the CA key is deleted."</p>
+            <p>"Its CA key and access restrictions stay with its snapshots, and return if you adopt it again."</p>
+            {move || required().into_iter().map(loss_field).collect_view()}
             <p>"To confirm, type "<strong translate="no">{move || name.get()}</strong>"."</p>
             <Field label="Name" name="forget_name" value=typed_name/>
         </ConfirmDialog>

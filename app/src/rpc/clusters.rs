@@ -7,6 +7,7 @@ use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::KnownPatroni;
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::task::HostTask;
@@ -92,6 +93,9 @@ calls! {
     /// Reads the last known state of a cluster's Patroni clusters.
     viewer fn patroni(id: ClusterId) -> KnownPatroni;
 
+    /// Lists the credentials that the removal of a cluster would delete for good.
+    admin fn credential_losses(id: ClusterId) -> Vec<CredentialLoss>;
+
     /// Removes a cluster from the inventory. Its members keep running.
-    admin fn forget_cluster(id: ClusterId) -> ();
+    admin fn forget_cluster(id: ClusterId, accepted: Vec<CredentialLoss>) -> ();
 }

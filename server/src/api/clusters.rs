@@ -16,10 +16,11 @@ use quorate_domain::clusters::journal::MemberJournal;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::clusters::quorum::Tolerance;
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, Health, MemberView};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::moves::MoveStatus;
-use quorate_domain::{ClusterId, MemberId, Scope, SnapshotId, Timestamp};
+use quorate_domain::{ClusterId, MemberId, Problem, Scope, SnapshotId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
@@ -269,17 +270,31 @@ pub async fn download_support_bundle(
     bundle_response(&state, &caller.0, id).await
 }
 
+/// Query parameters for removing a cluster.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RemovalQuery {
+    /// The losses to accept, separated by commas: `ca_key` if the cluster has no snapshot that keeps its CA key, and
+    /// `root_login` if the console's etcd login may be the only one with the role root.
+    #[serde(default)]
+    pub accept: String,
+}
+
 /// Remove a cluster from the console
 ///
-/// The members keep running.
-#[utoipa::path(delete, path = "/api/v1/clusters/{id}", tag = "clusters", params(("id" = ClusterId, Path)),
-    responses((status = 204)))]
+/// The members keep running. Returns 409 if credentials would be lost and `accept` does not name them.
+#[utoipa::path(delete, path = "/api/v1/clusters/{id}", tag = "clusters",
+    params(("id" = ClusterId, Path), RemovalQuery), responses((status = 204)))]
 pub async fn forget_cluster(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
+    Params(query): Params<RemovalQuery>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit::<act::ForgetClusters>(&caller.0, Scope::Cluster(id)).await?;
-    state.console.operations.remove_cluster(&permit).await?;
+    let parse = |name: &str| CredentialLoss::ALL.into_iter().find(|loss| loss.name() == name);
+    let accepted: Option<Vec<CredentialLoss>> = query.accept.split_terminator(',').map(parse).collect();
+    let accepted = accepted.ok_or_else(|| Problem::field("accept", "Use ca_key, root_login or both"))?;
+    state.console.operations.remove_cluster(&permit, &accepted).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -11,6 +11,7 @@ use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::KnownPatroni;
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::operations::moves::MoveStatus;
@@ -135,9 +136,14 @@ impl Calls for RequestContext {
         Ok(self.console.operations.patroni_health(&permit).await?)
     }
 
-    async fn forget_cluster(&self, id: ClusterId) -> Result<(), Problem> {
+    async fn credential_losses(&self, id: ClusterId) -> Result<Vec<CredentialLoss>, Problem> {
         let permit = self.authorize_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;
-        self.console.operations.remove_cluster(&permit).await?;
+        Ok(self.console.operations.credential_losses(&permit).await?)
+    }
+
+    async fn forget_cluster(&self, id: ClusterId, accepted: Vec<CredentialLoss>) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;
+        self.console.operations.remove_cluster(&permit, &accepted).await?;
         Ok(())
     }
 }

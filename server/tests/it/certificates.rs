@@ -100,7 +100,7 @@ async fn an_imported_ca_issues_client_certificates_that_etcd_accepts() {
     let searched_content = String::from_utf8_lossy(&searched_content);
     assert!(keys.iter().all(|key| !searched_content.contains(key.lines().nth(2).unwrap())));
 
-    cluster.call_ok(Method::DELETE, "", Value::Null).await;
+    cluster.call_ok(Method::DELETE, "?accept=ca_key", Value::Null).await;
     assert!(cluster.app.open_store().await.certificates(&cluster.id.parse().unwrap()).await.unwrap().is_empty());
 }
 

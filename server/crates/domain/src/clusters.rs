@@ -25,6 +25,7 @@ pub mod live;
 pub mod patroni;
 pub mod quorum;
 pub mod readiness;
+pub mod removal;
 pub mod space;
 pub mod verdict;
 pub mod zones;

@@ -118,7 +118,7 @@ async fn soak_firewalled_tls_cluster_is_adopted_and_managed_via_ssh() {
 
     // No registered address matches this endpoint. The host is found only through the URL that its etcd advertises.
     let env = cluster.env;
-    env.app.try_delete(&format!("/clusters/{}", cluster.id)).await;
+    env.app.try_delete(&format!("/clusters/{}?accept=ca_key", cluster.id)).await;
     let params = json!({"name": "again", "endpoint": "alias.test", "access": env.adopt_params().await["access"]});
     LabCluster::adopt(env, params).await.wait_healthy(3).await;
 }

@@ -4,14 +4,15 @@ use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::operations::Operations;
 use crate::permit::{Permit, RunPermit, act};
-use quorate_domain::backups::snapshots::SurvivorSummary;
+use quorate_domain::backups::snapshots::{SnapshotState, SurvivorSummary};
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniCluster};
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::operations::ReferencedResources;
 use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, Problem, ProblemKind, Scope, SnapshotId};
-use quorate_store::StoreError;
+use quorate_store::{CertificateName, SnapshotFilter, StoreError};
 
 #[quorate_macros::boxed_futures]
 impl Operations {
@@ -79,17 +80,50 @@ impl Operations {
         }
     }
 
+    /// The credentials that the removal of the permit's cluster would delete for good.
+    pub async fn credential_losses(
+        &self,
+        permit: &Permit<act::ForgetClusters>,
+    ) -> Result<Vec<CredentialLoss>, CoreError> {
+        let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
+        let certificates = self.store.certificates(&record.id).await?;
+        let has_ca_key = certificates.iter().any(|(name, _)| matches!(name, CertificateName::Ca(_)));
+        let (cluster, state) = (Some(record.id.clone()), Some(SnapshotState::Good));
+        let snapshots =
+            self.store.snapshots(&SnapshotFilter { cluster, state, ..Default::default() }, u32::MAX).await?;
+
+        // Credentials that cannot be loaded are already lost.
+        let access = match &record.access {
+            Some(id) => self.clusters.load_credentials(id).await.ok(),
+            None => None,
+        };
+        let login = access.as_ref().and_then(|access| access.login()).map(|(user, _)| user);
+        Ok(CredentialLoss::find(has_ca_key, &snapshots, login, &self.store.auth_history(&record.id).await?))
+    }
+
     /// Removes the permit's cluster from the console. Its members keep running, and no host is changed. Returns
-    /// `Conflict` during an operation or while the two-person rule is enabled.
-    pub async fn remove_cluster(&self, permit: &Permit<act::ForgetClusters>) -> Result<(), CoreError> {
+    /// `Conflict` during an operation, while the two-person rule is enabled, or for a loss that is not `accepted`.
+    pub async fn remove_cluster(
+        &self,
+        permit: &Permit<act::ForgetClusters>,
+        accepted: &[CredentialLoss],
+    ) -> Result<(), CoreError> {
         let id = permit.cluster()?;
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
+        let losses = self.credential_losses(permit).await?;
+        let names = Vec::from_iter(losses.iter().map(|loss| loss.name())).join(",");
         let mut tx = self.store.begin().await?;
         if tx.cluster_notes(id).await?.two_person_rule {
             let title = format!("The two-person rule is enabled for {}; disable it first", record.name);
             return Err(Problem::new(ProblemKind::Conflict, title)
                 .with_detail("Removing the cluster from the console and adopting it again would bypass the rule.")
                 .into());
+        }
+        if losses.iter().any(|loss| !accepted.contains(loss)) {
+            let title = format!("Removing {} would delete credentials that only the console has", record.name);
+            let messages = Vec::from_iter(losses.iter().map(|loss| loss.message())).join(" ");
+            let detail = format!("{messages} To remove the cluster anyway, accept the loss (accept={names}).");
+            return Err(Problem::new(ProblemKind::Conflict, title).with_detail(detail).into());
         }
         tx.delete_cluster(id).await.map_err(|error| match error {
             StoreError::Locked { holder: operation, .. } => CoreError::conflict(format!(
@@ -98,7 +132,11 @@ impl Operations {
             )),
             other => other.into(),
         })?;
-        AuditDraft::by(permit.actor(), "cluster.forget", &record.name).write(&mut tx, self.clock.now()).await?;
+        let detail = if losses.is_empty() { String::new() } else { format!("accepted the loss of {names}") };
+        AuditDraft::by(permit.actor(), "cluster.forget", &record.name)
+            .detail(&detail)
+            .write(&mut tx, self.clock.now())
+            .await?;
         tx.commit().await?;
         self.live()?.remove(id);
         self.keys.evict_cluster(id);

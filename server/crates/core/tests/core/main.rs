@@ -6,6 +6,7 @@
 mod approvals;
 mod areas;
 mod bucket_rules;
+mod cluster_removal;
 mod console_backups;
 mod console_restore;
 mod damaged_snapshots;

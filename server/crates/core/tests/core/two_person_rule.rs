@@ -63,7 +63,7 @@ async fn two_person_rule_blocks_cluster_removal_and_cannot_be_enabled_without_an
     let (fixture, anna, bea) = with_two_person_rule().await;
 
     let forget_permit = fixture.permit_as::<act::ForgetClusters>(&anna, fixture.cluster_scope()).await;
-    let problem = expect_problem(fixture.console.operations.remove_cluster(&forget_permit).await);
+    let problem = expect_problem(fixture.console.operations.remove_cluster(&forget_permit, &[]).await);
     assert!(problem.kind == ProblemKind::Conflict && problem.title.contains("two-person rule"), "{problem:?}");
 
     fixture.console.operations.override_two_person_rule(&fixture.id, "nobody answers").await.unwrap();
@@ -73,7 +73,7 @@ async fn two_person_rule_blocks_cluster_removal_and_cannot_be_enabled_without_an
     let on = TwoPersonRule { on: true, reason: "prod".into() };
     let problem = expect_problem(fixture.set_rule(&anna, on).await);
     assert!(problem.title.contains("No other user"), "{problem:?}");
-    fixture.console.operations.remove_cluster(&forget_permit).await.unwrap();
+    fixture.console.operations.remove_cluster(&forget_permit, &[]).await.unwrap();
 }
 
 #[tokio::test]

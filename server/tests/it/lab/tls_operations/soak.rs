@@ -149,7 +149,7 @@ async fn soak_cluster_with_expired_certificates_is_adopted_and_repaired() {
     let (cluster, ca) = LabCluster::with_backdating_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
     cluster.restart_members_and_lose_contact().await;
-    cluster.env.app.try_delete(&format!("/clusters/{}", cluster.id)).await.assert_success();
+    cluster.env.app.try_delete(&format!("/clusters/{}?accept=ca_key", cluster.id)).await.assert_success();
 
     let params = json!({"name": "expired", "host": cluster.env.host_ids[0], "credentials_from_host": true});
     let cluster = LabCluster::adopt(cluster.env, params).await;
