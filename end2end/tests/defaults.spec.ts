@@ -72,9 +72,10 @@ test("every operation kind has the same defaults on its page and in the API @soa
   await compare("update_member_urls", { cluster, member, peer_url }, `${at}/addresses/${member}`, () => page.getByLabel("Peer URL").fill(peer_url));
   await compare("edit_settings", { cluster, settings: { election_millis: 2000 } }, `${at}/settings`, () => page.getByLabel("Election timeout (ms)").fill("2000"));
   await compare("restore_in_place", { cluster, snapshot }, `${at}/restore?snapshot=${snapshot}`, nothing);
-  await compare("restore_new", { snapshot, install: { name: "demo-restored", members: [{ host: spare.id }] } }, `/snapshots/${snapshot}/restore-new`, async () => {
+  await compare("restore_new", { snapshot, purpose: "copy", install: { name: "demo-restored", members: [{ host: spare.id }] } }, `/snapshots/${snapshot}/restore-new`, async () => {
     await pick(spare);
     await shotsWideAndNarrow(page, "restore-new-defaults");
+    await page.getByRole("radio", { name: "Separate copy" }).check();
   });
 
   await compare("delete_keys", { cluster, prefix: "/a/" }, `${at}/delete-keys?prefix=/a/`, nothing);

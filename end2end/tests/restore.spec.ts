@@ -103,6 +103,9 @@ test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ 
   await expect(page.getByRole("checkbox", { name: "Use mutual TLS" }), "as in the snapshot's cluster").not.toBeChecked();
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "restore-new");
+  await page.getByRole("button", { name: "Review the plan" }).click();
+  await expect(page.getByText("Choose a replacement or a separate copy").first()).toBeVisible();
+  await page.getByRole("radio", { name: "Separate copy" }).check();
   // Problems of the install stand at its fields.
   await page.getByLabel("Cluster name").fill("demo");
   await page.getByRole("button", { name: "Review the plan" }).click();

@@ -1,18 +1,18 @@
 //! The wizard for `restore_new`, which installs a cluster from a snapshot.
 //!
-//! It reuses the install form, with the snapshot and the revision bump above it. Install errors appear at that form's
-//! fields.
+//! It reuses the install form, with the snapshot, the purpose and the revision bump above it. Install errors appear at
+//! that form's fields.
 
 use super::install_cluster;
 use super::restore_fields::{BumpFields, UserFields};
 use crate::components::display::{Tone, problem_view, text_note, time};
-use crate::components::forms::CheckBox;
+use crate::components::forms::{RadioOption, radio_group};
 use crate::error::AppError;
 use crate::pages::{load_by_path_id, load_page};
 use crate::wizards::{form_or_review, plan_request};
 use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::backups::snapshots::{RestoreNewParams, RevisionBump, Snapshot};
+use quorate_domain::backups::snapshots::{RestoreNewParams, RestorePurpose, RevisionBump, Snapshot};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
@@ -22,6 +22,21 @@ use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
 /// The prefix of the install form's field names within `RestoreNewParams`.
 const INSTALL_FIELD_PREFIX: &str = "install.";
+/// Each purpose, with its form value, label and description.
+const PURPOSES: [(RestorePurpose, &str, &str, &str); 2] = [
+    (
+        RestorePurpose::Replacement,
+        "replacement",
+        "Replacement",
+        "Clients keep their certificates and passwords. A credential of either cluster is valid for both.",
+    ),
+    (
+        RestorePurpose::Copy,
+        "copy",
+        "Separate copy",
+        "For tests or staging. The copy gets a new CA, and its etcd users need new passwords.",
+    ),
+];
 
 #[component]
 pub(crate) fn RestoreNew() -> AnyView {
@@ -47,11 +62,11 @@ fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -
     if let Some(scheme) = scheme {
         form.tls.set(scheme == Scheme::Https);
     }
-    let new_ca = (scheme == Some(Scheme::Https)).then(|| RwSignal::new(false));
+    let purpose = RwSignal::new(String::new());
     let (users, plan) = (UserFields::default(), RwSignal::new(None::<PlanView>));
     let id = snapshot.id.clone();
     let submit = Callback::new(move |()| {
-        let request = restore_request(&id, bump, new_ca.is_some_and(|new_ca| new_ca.get_untracked()), users, form);
+        let request = restore_request(&id, bump, &purpose.get_untracked(), users, form);
         form.task.run(move || async move {
             let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
             let response = rpc::operations::plan(request)
@@ -63,7 +78,7 @@ fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -
         });
     });
     form_or_review(plan, "Restore", move || {
-        install_cluster::view(form, snapshot_section(&snapshot, bump, new_ca, users, form), submit)
+        install_cluster::view(form, snapshot_section(&snapshot, bump, purpose, users, form), submit)
     })
 }
 
@@ -75,22 +90,28 @@ fn suggested_name(original: &str) -> String {
 fn restore_request(
     snapshot: &SnapshotId,
     bump: BumpFields,
-    new_ca: bool,
+    purpose: &str,
     users: UserFields,
     form: install_cluster::InstallForm,
 ) -> Result<PlanRequest, Vec<FieldError>> {
     let mut field_errors = Vec::new();
+    let purpose = PURPOSES.into_iter().find(|(_, value, ..)| *value == purpose).map(|(purpose, ..)| purpose);
+    if purpose.is_none() {
+        let message = "Choose a replacement or a separate copy".into();
+        field_errors.push(FieldError { field: "purpose".into(), message });
+    }
     let bump = bump.bump().map_err(|error| field_errors.push(error)).ok();
     let install = form.draft().params().map_err(|errors| field_errors.extend(errors)).ok();
     match (bump, install) {
-        (Some(bump), Some(install)) => {
+        (Some(bump), Some(install)) if purpose.is_some() => {
             let bump = Some(bump).filter(|bump| *bump != RevisionBump::Calculated);
             plan_request(
                 OperationKind::RestoreNew,
                 &RestoreNewParams {
                     snapshot: snapshot.clone(),
                     bump,
-                    new_ca,
+                    purpose,
+                    new_ca: false,
                     snapshot_users: users.snapshot_users.get_untracked(),
                     disable_authentication: users.disable_authentication.get_untracked(),
                     discard_v2_keys: false,
@@ -112,11 +133,11 @@ fn strip_install_prefix(mut problem: Problem) -> Problem {
     problem
 }
 
-/// The snapshot summary and the revision bump fields.
+/// The snapshot summary, the purpose and the revision bump fields.
 fn snapshot_section(
     snapshot: &Snapshot,
     bump: BumpFields,
-    new_ca: Option<RwSignal<bool>>,
+    purpose: RwSignal<String>,
     users: UserFields,
     form: install_cluster::InstallForm,
 ) -> AnyView {
@@ -129,12 +150,11 @@ fn snapshot_section(
          clients use it only after you reconfigure them."
         )
     });
-    let ca_choice = new_ca.map(|new_ca| {
-        let no_tls = Signal::derive(move || !form.tls.get());
-        view! {
-            <CheckBox label="Create a new CA" name="new_ca" value=new_ca disabled=no_tls/>
-            <p class="field-hint">"Otherwise, the two clusters share a CA, and the certificates of clients stay valid."</p>
-        }
+    let options = PURPOSES.map(|(_, value, label, note)| RadioOption {
+        value: value.into(),
+        label: label.into_any(),
+        note: note.into_any(),
+        disabled: false,
     });
     view! {
         <section class="panel" aria-label="Snapshot">
@@ -143,7 +163,10 @@ fn snapshot_section(
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
             <p>{format!("The new cluster does not contain data written {}.", snapshot.describe_data_loss_period())}</p>
             {original_note.map(|text| text_note(Tone::Info, text))}
-            {ca_choice}
+        </section>
+        <section class="panel" aria-label="Purpose">
+            <h2>"Purpose"</h2>
+            {radio_group("Purpose of the new cluster", "purpose", purpose, options.into(), form.task.field_error("purpose"))}
         </section>
         {bump.view(form.task)}
         {users.view()}

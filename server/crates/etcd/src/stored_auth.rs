@@ -139,6 +139,15 @@ pub fn replace(database: &Path, current: Option<AuthBuckets>, enabled: Option<bo
     write(database, &[(SETTINGS_BUCKET, settings), (USERS_BUCKET, users), (ROLES_BUCKET, roles)])
 }
 
+/// Removes the password of every user. No password matches an empty hash, and etcd can set a new one.
+pub fn clear_passwords(database: &Path) -> io::Result<()> {
+    let mut users = AuthBuckets::read(database)?.users;
+    for value in users.values_mut() {
+        *value = User { password_hash: Vec::new(), ..User::decode(&**value)? }.encode_to_vec();
+    }
+    write(database, &[(USERS_BUCKET, users)])
+}
+
 /// Whether `user` has this password and the role `root`.
 pub fn accepts_root_login(stored: &SnapshotAuth, user: &str, password: &SecretString) -> bool {
     stored.root_password_hashes.get(user).is_some_and(|hash| {

@@ -158,9 +158,9 @@ async fn soak_a_snapshot_with_authentication_is_restored_to_a_new_cluster() {
     cluster.assert_console_can_write("/kept").await;
     let mut install = cluster.env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let restored = cluster
-        .run("restore_new", json!({"snapshot": cluster.take_verified_snapshot_id().await, "install": install}))
-        .await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+    let restored =
+        cluster.run("restore_new", json!({"snapshot": snapshot, "purpose": "replacement", "install": install})).await;
     let copy = LabCluster { id: text(&restored["summary"]["cluster"]), env: cluster.env };
     copy.wait_healthy(1).await;
     assert_eq!(copy.get("/etcd-auth").await["enabled"], true);

@@ -60,7 +60,10 @@ async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits
     let snapshot = cluster.take_verified_snapshot_id().await;
     etcdctl(env, 1, "put later yes").await;
 
-    let restored = cluster.run("restore_new", json!({"snapshot": snapshot, "install": required(env, "copy", 2)})).await;
+    let mut replacement = json!({"snapshot": snapshot, "install": required(env, "copy", 2)});
+    app.try_plan("restore_new", replacement.clone()).await.assert_invalid("purpose");
+    replacement["purpose"] = json!("replacement");
+    let restored = cluster.run("restore_new", replacement).await;
     assert!(!restored.to_string().contains("PRIVATE KEY"));
     assert_eq!(etcdctl(env, 2, "get kept --print-value-only").await, "yes\n");
     assert!(etcdctl(env, 2, "endpoint status").await.contains(", 3.6.17,"));
@@ -72,7 +75,7 @@ async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits
     let copy = format!("--endpoints=https://{}:2379 --cacert=/etc/etcd/tls/ca.crt", env.lab.hosts()[2].address);
     cluster.exec(0, &format!("etcdctl {copy} {CERTIFICATE_FLAGS} get kept")).await;
 
-    let separate = json!({"snapshot": snapshot, "install": required(env, "separate", 3), "new_ca": true});
+    let separate = json!({"snapshot": snapshot, "install": required(env, "separate", 3), "purpose": "copy"});
     cluster.run("restore_new", separate).await;
     let ca = async |host: usize| cluster.exec(host, "cat /etc/etcd/tls/ca.crt").await.trim().to_owned();
     assert_eq!([ca(1).await, ca(2).await], [ca(0).await, ca(0).await]);

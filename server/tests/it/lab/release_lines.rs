@@ -100,7 +100,7 @@ async fn soak_drill_and_restore_to_a_new_cluster_work_on_each_minor_version() {
         let mut install = env.install_params("copy");
         install["version"] = json!(version);
         install["members"].as_array_mut().expect("members").remove(0);
-        cluster.run("restore_new", json!({"snapshot": snapshot["id"], "install": install})).await;
+        cluster.run("restore_new", json!({"snapshot": snapshot["id"], "purpose": "copy", "install": install})).await;
         assert_eq!(env.lab.exec(&env.lab.hosts()[1], "etcdctl get kept").await, "kept\nyes\n", "{version}");
     }
 }

@@ -16,7 +16,10 @@ async fn soak_restore_to_a_new_cluster_uploads_etcdutl_and_removes_it_afterwards
     install["source"] = json!({"from": "installed"});
 
     cluster
-        .run("restore_new", json!({"snapshot": cluster.take_verified_snapshot_id().await, "install": install}))
+        .run(
+            "restore_new",
+            json!({"snapshot": cluster.take_verified_snapshot_id().await, "purpose": "copy", "install": install}),
+        )
         .await;
 
     assert_eq!(cluster.exec(1, "etcdctl get kept --print-value-only").await, "yes\n");

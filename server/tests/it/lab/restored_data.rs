@@ -69,7 +69,7 @@ async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery()
     fill_to_nospace(&cluster, "big").await;
     let mut install = env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let restore = json!({"snapshot": cluster.take_verified_snapshot_id().await, "install": install});
+    let restore = json!({"snapshot": cluster.take_verified_snapshot_id().await, "purpose": "copy", "install": install});
     assert!(warning_text(&cluster.plan("restore_new", restore.clone()).await, "inherited_alarms").contains("NOSPACE"));
     cluster.run("restore_new", restore).await;
     assert_eq!(env.lab.exec(second, "etcdctl alarm list; etcdctl put a b").await, "OK\n");

@@ -145,7 +145,7 @@ async fn soak_new_cluster_gets_the_current_users_of_the_snapshots_cluster() {
 
     let mut install = cluster.env.install_params("copy");
     install["members"] = json!([{"host": cluster.env.host_ids[1]}]);
-    cluster.run("restore_new", json!({"snapshot": open, "install": install})).await;
+    cluster.run("restore_new", json!({"snapshot": open, "purpose": "replacement", "install": install})).await;
     let read = async |login: &str| {
         let endpoint = format!("--endpoints=http://{}:2379", cluster.host(1).address);
         cluster.exec(1, &format!("etcdctl {endpoint} {login} get /kept --keys-only 2>&1; true")).await
@@ -155,11 +155,42 @@ async fn soak_new_cluster_gets_the_current_users_of_the_snapshots_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_copy_shares_no_password_with_its_source() {
+    let source = LabCluster::with_hosts(2, 1).await;
+    source.run("set_authentication", source.auth_params(true)).await;
+    for user in ["app", "quorate"] {
+        set_password(&source, user, "first").await;
+    }
+    source.assert_console_can_write("/kept").await;
+    let snapshot = source.take_verified_snapshot_id().await;
+
+    let mut install = source.env.install_params("copy");
+    install["members"] = json!([{"host": source.env.host_ids[1]}]);
+    let restored =
+        source.run("restore_new", json!({"snapshot": snapshot, "purpose": "copy", "install": install})).await;
+    let copy = LabCluster { id: text(&restored["summary"]["cluster"]), env: source.env };
+    let read = async |host: usize, login: &str| {
+        let endpoint = format!("--endpoints=http://{}:2379", copy.host(host).address);
+        copy.exec(host, &format!("etcdctl {endpoint} --user {login} get /kept --keys-only 2>&1; true")).await
+    };
+    for login in ["app:first", "quorate:first"] {
+        assert_eq!(read(0, login).await.trim(), "/kept");
+        assert_contains_all(&read(1, login).await, &["authentication failed"]);
+    }
+
+    copy.wait_healthy(1).await;
+    set_password(&copy, "app", "second").await;
+    assert_eq!(read(1, "app:second").await.trim(), "/kept");
+    assert_contains_all(&read(0, "app:second").await, &["authentication failed"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshot_of_an_uninstalled_cluster_needs_no_password() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.run("set_authentication", cluster.auth_params(true)).await;
     set_password(&cluster, "app", "first").await;
     cluster.assert_console_can_write("/kept").await;
+    cluster.put_auth_resource("keys/settings", json!({"masked": ["/kept"]})).await;
     let snapshot = cluster.take_verified_snapshot_id().await;
     cluster.run("uninstall_cluster", cluster.params()).await;
 
@@ -172,11 +203,13 @@ async fn soak_snapshot_of_an_uninstalled_cluster_needs_no_password() {
     let copy = LabCluster { id: text(&restored["summary"]["cluster"]), env: cluster.env };
     copy.wait_healthy(1).await;
     assert_eq!(copy.get("/etcd-auth").await["enabled"], true);
+    assert_eq!(copy.get("/keys/settings").await["masked"], json!(["/kept"]));
     copy.run("uninstall_cluster", copy.params()).await;
 
     let install = copy.env.install_params("plain");
     let plain = LabCluster::install(copy.env, 1, install).await;
     restore(&plain, &snapshot, json!({}), &["Authentication will be on", "resets the etcd user quorate"]).await;
+    assert_eq!(plain.get("/keys/settings").await["masked"], json!(["/registry/secrets/", "/kept"]));
     plain.assert_console_can_write("/new").await;
     assert!(plain.can_write("app:first", "/a").await && !plain.can_write("", "/a").await);
     plain.env.app.wait_for(&format!("/snapshots?cluster={}", plain.id), |all| all[0]["actor"] == "console").await;

@@ -133,7 +133,7 @@ async fn soak_v2_keys_that_cannot_be_kept_fail_a_check_until_their_loss_is_accep
     assert!(check(&restore).await.starts_with("pass"));
     let mut install = cluster.env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let to_new = json!({"snapshot": snapshot, "install": install});
+    let to_new = json!({"snapshot": snapshot, "purpose": "copy", "install": install});
     assert!(v2_check(&cluster.plan("restore_new", to_new).await).starts_with("fail"));
 
     cluster.exec(0, "sed -i '/^enable-v2/s/true/false/' /etc/etcd/etcd.conf").await;

@@ -100,7 +100,7 @@ async fn soak_restoring_to_a_new_cluster_and_reverting_a_restore_survive_sigkill
     let params = cluster.prepare_restore().await;
     let mut install = cluster.env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
-    let restore_params = json!({"snapshot": params["snapshot"], "install": install});
+    let restore_params = json!({"snapshot": params["snapshot"], "purpose": "copy", "install": install});
     let operation = cluster.env.app.start_operation("restore_new", restore_params).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     let etcdctl = async |env: &LabEnv, host: usize, args: &str| {

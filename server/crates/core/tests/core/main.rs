@@ -28,6 +28,7 @@ mod local_encryption;
 mod losses;
 mod opened_snapshots;
 mod point_in_time;
+mod restored_copies;
 mod snapshot_catalog;
 mod snapshot_failures;
 mod snapshot_holds;

@@ -22,7 +22,8 @@ pub use health::{BackupFacts, BackupHealth};
 pub use holds::{CountedSnapshot, Keep, RetentionHold, SnapshotFolders, kept_snapshots, update_holds};
 pub use opened::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase};
 pub use restore::{
-    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams, RevisionBump,
+    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RestorePurpose, RevertRestoreParams,
+    RevisionBump,
 };
 pub use retention::{Retention, RetentionCandidate};
 pub use revision_bump::{calculate_bump, samples_since_last_restore};

@@ -13,7 +13,7 @@ pub enum AuthCall {
         access: SecretId,
         user: String,
     },
-    /// Rolls back `StoreLogin` for credentials that had no login.
+    /// Rolls back `StoreLogin` for credentials that had no login, or makes it generate a new password.
     RemoveLogin {
         access: SecretId,
     },
@@ -43,7 +43,7 @@ impl AuthCall {
             Self::StoreLogin { user, .. } => {
                 format!("store an encrypted login for the etcd user {user}; generate a password if none is stored")
             }
-            Self::RemoveLogin { .. } => "remove the console's new etcd login".into(),
+            Self::RemoveLogin { .. } => "remove any stored etcd login of this cluster".into(),
             Self::CopyLogin { .. } => "store the source cluster's etcd login for the new cluster".into(),
             Self::RenewLogin { .. } => "user passwd  # if the console's login has changed since the restore".into(),
             Self::EnsureRoot => "role add root, user add root, user grant-role root root  # unless they exist".into(),

@@ -35,11 +35,13 @@ pub struct AuthChange {
     /// The source of the users and roles that replace the snapshot's.
     pub users: Option<UserSource>,
     pub enabled: Option<bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clear_passwords: bool,
 }
 
 impl AuthChange {
     pub fn unless_empty(self) -> Option<Self> {
-        (self.users.is_some() || self.enabled.is_some()).then_some(self)
+        (self.users.is_some() || self.enabled.is_some() || self.clear_passwords).then_some(self)
     }
 
     pub fn summary(&self) -> String {
@@ -50,7 +52,8 @@ impl AuthChange {
             }
         });
         let setting = self.enabled.map(|on| format!("turn authentication {}", if on { "on" } else { "off" }));
-        Vec::from_iter(users.into_iter().chain(setting)).join(", and ")
+        let passwords = self.clear_passwords.then(|| "remove the users' passwords".to_owned());
+        Vec::from_iter(users.into_iter().chain(setting).chain(passwords)).join(", and ")
     }
 }
 

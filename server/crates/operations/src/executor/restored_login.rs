@@ -37,6 +37,9 @@ impl StepExecutor {
         let changed = blocking("Cannot change the users in the console's copy of the snapshot", move || {
             if let Some(change) = change {
                 stored_auth::replace(&unfinished, current, change.enabled)?;
+                if change.clear_passwords {
+                    stored_auth::clear_passwords(&unfinished)?;
+                }
             }
             if let Some((user, password)) = access.as_ref().and_then(|access| access.login()) {
                 stored_auth::ensure_root_login(&unfinished, user, password)?;

@@ -16,10 +16,9 @@ use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, accounts, binaries};
 use ca::InheritedCa;
 use futures::future::join_all;
-use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
+use quorate_domain::backups::snapshots::{RestoreNewParams, RestorePurpose, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::conf::InitialState;
-use quorate_domain::etcd::restored_auth::AuthChoice;
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
@@ -35,6 +34,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
     let clusters = planner.clusters.all_clusters().await?;
     let source = clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.cluster.as_ref());
+    params.purpose = Some(purpose(&params, &snapshot, &clusters)?);
     params.install.scheme = params.install.scheme.or(source.map(|source| source.scheme));
     let mut inspection = install_cluster::inspect(planner, params.install, snapshot.version)
         .await
@@ -45,11 +45,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     params.bump = Some(bump);
     let ca = InheritedCa::find(planner, &params, source).await?;
     let target = install_cluster::target(&params.install);
-    let choice =
-        AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
-    let auth =
-        Box::pin(RestoredAuth::for_new_cluster(planner, target, &params.install.token, &snapshot, source, choice))
-            .await?;
+    let auth = Box::pin(RestoredAuth::for_new_cluster(planner, target, &snapshot, source, &params)).await?;
     let etcdutl_releases = Box::pin(select_etcdutl_releases(&mut inspection)).await;
     let mut plan = build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, &auth, &ca)?;
     let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
@@ -59,6 +55,24 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     plan.checks.extend(install_cluster::backup_check(planner, wants_backups).await);
     install_cluster::only_offer_recording(&mut plan, planner.snapshots.recording_obstacle(None, Some(&snapshot)).await);
     Ok(auth.add_to(plan))
+}
+
+/// The state of a registered cluster suggests no default, because a cluster that is cut off looks like a lost one.
+fn purpose(
+    params: &RestoreNewParams,
+    snapshot: &Snapshot,
+    clusters: &[ClusterRecord],
+) -> Result<RestorePurpose, PlanError> {
+    match (params.purpose, clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.owning_cluster())) {
+        (None, Some(ClusterRecord { name, .. })) => {
+            let message = format!(
+                "{name} is still registered. Choose replacement, which shares its certificates and passwords, or copy, \
+                 which shares none"
+            );
+            Err(PlanError::field("purpose", message))
+        }
+        (chosen, _) => Ok(chosen.unwrap_or(RestorePurpose::Replacement)),
+    }
 }
 
 /// Whether the host will lack etcdutl: it has no etcdutl now, and the installation is skipped because the requested
@@ -341,6 +355,7 @@ pub(crate) mod tests {
         let params = RestoreNewParams {
             snapshot: snapshot.id.clone(),
             bump: Some(RevisionBump::Disabled),
+            purpose: Some(RestorePurpose::Replacement),
             new_ca: false,
             snapshot_users: false,
             disable_authentication: false,
@@ -422,6 +437,24 @@ pub(crate) mod tests {
         assert!(plan_with(std::slice::from_ref(&other)).can_start());
         other.token = "copy-1".into();
         assert!(!plan_with(&[other]).can_start(), "the same token");
+    }
+
+    #[test]
+    fn purpose_has_no_default_while_the_snapshots_cluster_is_registered() {
+        let mut params: RestoreNewParams = serde_json::from_value(sample_plan().params).expect("parameters");
+        let registered = [crate::membership::sample::context(3, &[]).record];
+        let own = Snapshot { cluster: Some(registered[0].id.clone()), ..restoring::tests::sample() };
+        let uploaded = Snapshot { cluster: None, roles_of: own.cluster.clone(), ..own.clone() };
+
+        for snapshot in [own, uploaded] {
+            params.purpose = None;
+            assert_eq!(purpose(&params, &snapshot, &[]).ok(), Some(RestorePurpose::Replacement));
+            let Err(PlanError::Invalid(fields)) = purpose(&params, &snapshot, &registered) else { panic!("a default") };
+            assert_eq!(fields[0].field, "purpose");
+
+            params.purpose = Some(RestorePurpose::Copy);
+            assert_eq!(purpose(&params, &snapshot, &registered).ok(), params.purpose);
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::steps::ReversibleActions;
 use current::CurrentAuth;
 use quorate_domain::SecretId;
-use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::auth::{CONSOLE_USER, EtcdUser};
 use quorate_domain::etcd::restored_auth::{AuthChoice, AuthState, SnapshotAuth, restore_warnings};
@@ -24,6 +24,8 @@ const UNKNOWN_USERS_WARNING: &str = "The users in the restored data could not be
     with the data.";
 const STAYS_ENABLED_WARNING: &str = "Authentication stays on, although it is off in the snapshot. A client whose user \
     is not in the snapshot has no access until you add that user.";
+const NO_PASSWORDS_WARNING: &str = "The copy has the etcd users and roles, but not their passwords. Set new passwords \
+    on its Security tab.";
 
 /// The additions to a plan that replaces a cluster's data.
 #[derive(Default)]
@@ -60,7 +62,7 @@ impl MergedAuth {
             // An unknown setting can be on.
             restored.auth.enabled = enabled.unwrap_or(true);
         }
-        Self { restored, change: AuthChange { users, enabled: decision.enabled }, enabled }
+        Self { restored, change: AuthChange { users, enabled: decision.enabled, clear_passwords: false }, enabled }
     }
 }
 
@@ -180,16 +182,17 @@ impl RestoredAuth {
         self
     }
 
-    /// Gives a new cluster the current users, the setting and the console's login of the snapshot's cluster.
+    /// Gives a new cluster the current users and the setting of the snapshot's cluster. Only a replacement also gets
+    /// their passwords and the console's login.
     pub async fn for_new_cluster(
         planner: &Planner,
         cluster: ClusterTarget,
-        token: &str,
         snapshot: &Snapshot,
         source: Option<&ClusterRecord>,
-        choice: AuthChoice,
+        params: &RestoreNewParams,
     ) -> Result<Self, PlanError> {
-        let (from, to) = (source.and_then(|source| source.access.clone()), credentials_id(&cluster.name, token));
+        let from = source.filter(|_| !params.is_copy()).and_then(|source| source.access.clone());
+        let to = credentials_id(&cluster.name, &params.install.token);
         let access = load_access(planner, from.as_ref()).await;
         let copy = from.filter(|_| access.login().is_some()).map(|from| AuthCall::CopyLogin { from, to: to.clone() });
 
@@ -200,6 +203,8 @@ impl RestoredAuth {
             current = Box::pin(CurrentAuth::read(planner, source, Some(&live), &[])).await?;
         }
         let stored = planner.snapshots.snapshot_auth(snapshot).await;
+        let choice =
+            AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
         let MergedAuth { restored, mut change, enabled } = MergedAuth::new(&current, stored, choice);
         if let Some(UserSource::SafetySnapshot { cluster, .. }) = &mut change.users {
             *cluster = source.map(|source| source.id.clone());
@@ -213,12 +218,20 @@ impl RestoredAuth {
         } else if change.enabled == Some(true) {
             warnings = vec![STAYS_ENABLED_WARNING.to_owned()];
         }
+        // Passwords also matter while authentication is off, because it can be turned on later.
+        if params.is_copy() && restored.as_ref().is_none_or(|restored| !restored.auth.users.is_empty()) {
+            change.clear_passwords = true;
+            warnings.push(NO_PASSWORDS_WARNING.to_owned());
+        }
         let keeps_login = change.users.is_some() && current.accepts_console && copy.is_some();
         let login_note = if keeps_login { None } else { describe_login_change(restored, access).await };
 
         let call = copy.or_else(|| login_note.is_some().then(|| new_login(to.clone())));
         let access = call.is_some().then_some(to);
-        let actions = call.map(|call| Effect::Auth { cluster, call }.into()).into_iter().collect();
+        // A replacement with the same name and token that was rolled back has left the source's login under this ID.
+        let reset = access.clone().filter(|_| params.is_copy()).map(|access| AuthCall::RemoveLogin { access });
+        let calls = reset.into_iter().chain(call);
+        let actions = calls.map(|call| Effect::Auth { cluster: cluster.clone(), call }.into()).collect();
         let store_login = ReversibleActions { actions, undo: Vec::new() };
         Ok(Self { access, change: change.unless_empty(), store_login, warnings, login_note, ..Self::default() })
     }

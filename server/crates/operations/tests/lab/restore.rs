@@ -179,8 +179,8 @@ async fn snapshot_can_be_restored_as_a_new_cluster_of_another_size_on_other_host
     let fixture = LabFixture::new(3, 1).await;
     fixture.etcdctl("put app/3 value-3").await;
     let snapshot = fixture.take_snapshot().await;
-    let params =
-        json!({"snapshot": snapshot.id, "install": fixture.install_params("copy", 1..3), "bump": {"by": "not"}});
+    let install = fixture.install_params("copy", 1..3);
+    let params = json!({"snapshot": snapshot.id, "purpose": "copy", "install": install, "bump": {"by": "not"}});
     let operation = fixture.start("restore_new", params).await;
     fixture.wait_for_state(&operation, OperationState::Done).await;
     assert_eq!(fixture.inventory.record().name, "copy");

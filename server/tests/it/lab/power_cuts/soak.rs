@@ -103,7 +103,7 @@ impl Scenario {
         let mut params = cluster.params();
         match kind {
             InstallCluster => params = install,
-            RestoreNew => params = json!({"snapshot": self.snapshot, "install": install}),
+            RestoreNew => params = json!({"snapshot": self.snapshot, "purpose": "copy", "install": install}),
             RestoreInPlace => params["snapshot"] = self.snapshot.clone(),
             AddMember => params = cluster.add_member_params(2),
             RemoveMember => params["member"] = json!(last_member().await),

@@ -96,6 +96,19 @@ pub struct RevertRestoreParams {
     pub token: String,
 }
 
+/// How a restored cluster relates to the snapshot's cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum RestorePurpose {
+    /// The cluster keeps the CA and the etcd passwords, so that clients can move to it. A credential of either cluster
+    /// is valid for both.
+    Replacement,
+    /// The cluster gets a new CA and its own console login, and its etcd users lose their passwords. No credential is
+    /// valid for both clusters.
+    Copy,
+}
+
 /// Parameters of `restore_new`, which installs a new cluster from a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -107,8 +120,12 @@ pub struct RestoreNewParams {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub bump: Option<RevisionBump>,
-    /// Create a new CA. By default, the cluster gets the CA of the snapshot's cluster, so that the certificates of its
-    /// clients stay valid.
+    /// Whether the cluster replaces the snapshot's cluster, or is a separate copy. Required if the snapshot's cluster is
+    /// registered; otherwise, the default is `replacement`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub purpose: Option<RestorePurpose>,
+    /// Create a new CA for a replacement, whose clients then need new certificates. A copy always gets a new CA.
     #[serde(default)]
     pub new_ca: bool,
     /// Use the snapshot's etcd users, passwords and roles. By default, the cluster gets the current ones of the snapshot's
@@ -126,6 +143,10 @@ pub struct RestoreNewParams {
 }
 
 impl RestoreNewParams {
+    pub fn is_copy(&self) -> bool {
+        self.purpose == Some(RestorePurpose::Copy)
+    }
+
     pub fn bump(&self) -> RevisionBump {
         let can_bump = self.install.version() >= Version::FIRST_WITH_REVISION_BUMP;
         self.bump.unwrap_or(if can_bump { RevisionBump::Calculated } else { RevisionBump::Disabled })

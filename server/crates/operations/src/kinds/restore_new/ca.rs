@@ -9,7 +9,7 @@ use quorate_domain::operations::plan::Check;
 use quorate_pki::check_dates;
 
 pub(super) enum InheritedCa<'a> {
-    /// One of the clusters has no TLS, the source is unknown, or the caller asked for a new CA.
+    /// One of the clusters has no TLS, the source is unknown, or the caller asked for a copy or a new CA.
     Unused,
     Copied(&'a ClusterRecord),
     /// The console cannot issue certificates from the source's CA, for this reason.
@@ -22,7 +22,7 @@ impl<'a> InheritedCa<'a> {
         params: &RestoreNewParams,
         source: Option<&'a ClusterRecord>,
     ) -> Result<Self, PlanError> {
-        let is_wanted = params.install.scheme() == Scheme::Https && !params.new_ca;
+        let is_wanted = params.install.scheme() == Scheme::Https && !params.new_ca && !params.is_copy();
         let Some(source) = source.filter(|source| is_wanted && source.scheme == Scheme::Https) else {
             return Ok(Self::Unused);
         };
