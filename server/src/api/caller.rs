@@ -12,11 +12,12 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
-use http::{HeaderMap, header};
+use http::{HeaderMap, HeaderValue, header};
 use quorate_core::Console;
 use quorate_core::actor::{Actor, AuthMethod};
 use quorate_core::permit::{ActionMarker, Permit};
-use quorate_domain::{Problem, ProblemKind, Scope};
+use quorate_domain::keys::{KEY_RULES_NOTICE, NOTICE_HEADER};
+use quorate_domain::{ClusterId, Problem, ProblemKind, Scope};
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -49,11 +50,26 @@ pub async fn require_token(State(state): State<AppState>, mut request: Request, 
     let headers = request.headers().clone();
     match authenticate_bearer(&state, &headers, &source).await {
         Ok(actor) => {
+            let has_key_rules =
+                cluster_in_path(request.uri().path()).is_some_and(|id| actor.rights.has_key_rules_in(&id));
             request.extensions_mut().insert(Caller(actor));
-            next.run(request).await
+            let mut response = next.run(request).await;
+            if has_key_rules && response.status().is_success() {
+                response.headers_mut().entry(NOTICE_HEADER).or_insert(HeaderValue::from_static(KEY_RULES_NOTICE));
+            }
+            response
         }
         Err(problem) => problem.into_response(),
     }
+}
+
+fn cluster_in_path(path: &str) -> Option<ClusterId> {
+    path.strip_prefix("/api/v1/clusters/")?.split('/').next()?.parse().ok()
+}
+
+/// The header that says what a response lacks, unless `notice` is empty.
+pub fn notice_header(notice: String) -> Option<[(&'static str, String); 1]> {
+    (!notice.is_empty()).then_some([(NOTICE_HEADER, notice)])
 }
 
 /// Resolves `Authorization: Bearer …` to an actor.

@@ -5,6 +5,7 @@ use crate::api::problem::{ApiProblem, ProblemBody};
 use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
+use quorate_core::CoreError;
 use quorate_domain::Problem;
 use quorate_domain::operations::host_maintenance::{HostLock, RebootRisk};
 use serde::Deserialize;
@@ -48,13 +49,9 @@ pub async fn begin_host_maintenance(
 ) -> Result<Json<HostLock>, ApiProblem> {
     let accept: Result<Vec<_>, _> = options.accept.split_terminator(',').map(RebootRisk::parse).collect();
     let accept = accept.map_err(|message| Problem::field("accept", message))?;
-    Ok(Json(
-        state
-            .console
-            .operations
-            .begin_maintenance(&caller.0, &host, options.job.as_deref(), &accept, options.wait)
-            .await?,
-    ))
+    let operations = &state.console.operations;
+    let result = operations.begin_maintenance(&caller.0, &host, options.job.as_deref(), &accept, options.wait).await;
+    shown_to(&state, &caller, result)
 }
 
 /// End the maintenance of a host
@@ -70,7 +67,25 @@ pub async fn end_host_maintenance(
     Id(host): Id<String>,
     Params(options): Params<EndOptions>,
 ) -> Result<Json<HostLock>, ApiProblem> {
-    Ok(Json(
-        state.console.operations.end_maintenance(&caller.0, &host, options.job.as_deref(), options.rebooted).await?,
-    ))
+    let operations = &state.console.operations;
+    shown_to(
+        &state,
+        &caller,
+        operations.end_maintenance(&caller.0, &host, options.job.as_deref(), options.rebooted).await,
+    )
+}
+
+/// Warnings and refusals name the Patroni clusters on the host.
+fn shown_to(
+    state: &AppState,
+    caller: &Caller,
+    result: Result<HostLock, CoreError>,
+) -> Result<Json<HostLock>, ApiProblem> {
+    let (names, mut result) = (state.console.clusters.hidden_patroni_names(&caller.0.rights), result);
+    match &mut result {
+        Ok(lock) => names.hide_all(&mut lock.warnings),
+        Err(CoreError::Problem(problem)) => names.hide_all([&mut problem.title]),
+        Err(_) => {}
+    }
+    Ok(Json(result?))
 }

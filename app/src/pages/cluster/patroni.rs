@@ -5,6 +5,7 @@
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, time};
 use crate::data::{BoxedView, memo, refresh_signal};
 use crate::rpc;
+use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniCluster, PatroniNode};
@@ -49,11 +50,12 @@ pub(crate) fn panel(id: StoredValue<ClusterId>) -> AnyView {
         }
     });
 
-    let content = move || tables(known, clusters);
+    let has_key_rules = Session::get().rights().is_some_and(|rights| id.with_value(|id| rights.has_key_rules_in(id)));
+    let content = move || tables(known, clusters, has_key_rules);
     view! { {move || has_scopes.get().then(content)} }.into_any()
 }
 
-fn tables(known: RwSignal<Option<KnownPatroni>>, clusters: Memo<Vec<PatroniCluster>>) -> AnyView {
+fn tables(known: RwSignal<Option<KnownPatroni>>, clusters: Memo<Vec<PatroniCluster>>, has_key_rules: bool) -> AnyView {
     let scopes = memo(move || clusters.with(|clusters| clusters.iter().map(scope_row).collect::<Vec<_>>()));
     let nodes = memo(move || clusters.with(|clusters| clusters.iter().flat_map(node_rows).collect::<Vec<_>>()));
     let has_nodes = memo(move || nodes.with(|nodes| !nodes.is_empty()));
@@ -63,6 +65,7 @@ fn tables(known: RwSignal<Option<KnownPatroni>>, clusters: Memo<Vec<PatroniClust
         <section class="panel" aria-label="Patroni">
             <h2>"Patroni"</h2>
             <p class="muted">"These PostgreSQL clusters store their state in this cluster. Last read: "{move || age()}</p>
+            {has_key_rules.then(|| view! { <p class="muted">"Your key rules can hide other Patroni clusters."</p> })}
             <DataTable caption="Patroni scopes" columns=&SCOPE_COLUMNS rows=scopes/>
             {move || has_nodes.get().then(node_table)}
         </section>

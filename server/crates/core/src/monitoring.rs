@@ -16,6 +16,7 @@ mod inspection;
 mod losses;
 mod protections;
 mod proven;
+mod readers;
 mod readiness;
 mod records;
 mod silences;
@@ -38,7 +39,7 @@ use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
     Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings, Protection, Silence,
 };
-use quorate_domain::{Action, ClusterId, Problem, Rights, Scope};
+use quorate_domain::{Action, ClusterId, Problem, Rights};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -122,12 +123,12 @@ impl Monitoring {
     }
 
     /// All findings, worst first.
-    pub(crate) fn all_findings(&self) -> Arc<Vec<FindingStatus>> {
+    fn all_findings(&self) -> Arc<Vec<FindingStatus>> {
         self.findings.borrow().clone()
     }
 
     /// All alerts that are firing.
-    pub(crate) fn firing_alerts(&self) -> Arc<Vec<Alert>> {
+    fn firing_alerts(&self) -> Arc<Vec<Alert>> {
         self.firing.borrow().clone()
     }
 
@@ -148,7 +149,7 @@ impl Monitoring {
         self.all_findings()
             .iter()
             .filter(|status| rights.can_see_object_in(status.cluster.as_ref()))
-            .map(shown_to(rights))
+            .map(self.shown_to(rights))
             .collect()
     }
 
@@ -161,7 +162,10 @@ impl Monitoring {
             .collect();
         urgent.sort_by_key(|status| status.silenced);
         let more = urgent.len().saturating_sub(MAX_FLEET_FINDINGS);
-        FleetFindings { findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).map(shown_to(rights)).collect(), more }
+        FleetFindings {
+            findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).map(self.shown_to(rights)).collect(),
+            more,
+        }
     }
 
     /// The findings of the permit's cluster, worst first.
@@ -173,7 +177,7 @@ impl Monitoring {
             .all_findings()
             .iter()
             .filter(|status| status.cluster.as_ref() == Some(&view.id))
-            .map(shown_to(&permit.actor().rights))
+            .map(self.shown_to(&permit.actor().rights))
             .collect())
     }
 
@@ -199,7 +203,8 @@ impl Monitoring {
                 alert.finding = status.finding.clone();
             }
             alert.silence = alert.silenced_by(&silences).map(|silence| silence.id.clone());
-            alert.finding.hide_keys(visible_keys(&permit.actor().rights, alert.cluster.as_ref()));
+            alert.finding =
+                self.finding_shown_to(&permit.actor().rights, alert.cluster.as_ref(), alert.finding.clone());
         }
         Ok(alerts)
     }
@@ -263,15 +268,4 @@ impl Monitoring {
 
 fn visible_keys(rights: &Rights, cluster: Option<&ClusterId>) -> impl Fn(&Key) -> bool {
     move |key| cluster.is_some_and(|cluster| rights.allows_key(Action::ViewKeys, cluster, key.as_bytes()))
-}
-
-fn shown_to(rights: &Rights) -> impl Fn(&FindingStatus) -> FindingStatus {
-    move |status| {
-        let mut shown = status.clone();
-        shown.finding.hide_keys(visible_keys(rights, status.cluster.as_ref()));
-        if status.cluster.clone().is_none_or(|id| !rights.allows(Action::CheckHosts, &Scope::Cluster(id))) {
-            shown.finding.hide_values();
-        }
-        shown
-    }
 }

@@ -128,7 +128,14 @@ impl Operations {
     pub async fn plan(&self, permit: &RunPermit, request: PlanRequest) -> Result<PlanView, CoreError> {
         let waits = self.plans_in_progress.begin(permit.actor());
         let plan = waits.observe(Box::pin(self.make_plan(permit, &request.kind, request.params))).await?;
-        self.plan_view(&plan).await.inspect(|view| self.shown_plans.add(permit.actor(), view))
+        let view = self.plan_view(&plan).await?;
+        self.shown_plans.add(permit.actor(), &view);
+        Ok(self.plan_shown_to(permit.actor(), view))
+    }
+
+    pub(crate) fn plan_shown_to(&self, actor: &Actor, mut plan: PlanView) -> PlanView {
+        self.clusters.hidden_patroni_names(&actor.rights).hide_in_plan(&mut plan);
+        plan
     }
 
     /// Compares the source of a copy or an import with its target, as far as the caller may read them.
@@ -196,12 +203,15 @@ impl Operations {
         };
         let limit = limit.clamp(1, MAX_LISTED);
         let visibility = permit.actor().rights.visible_clusters();
-        Ok(match cluster.as_ref() {
+        let mut summaries = match cluster.as_ref() {
             Some(id) if with_host_tasks => {
                 self.store.operation_summaries_with_host_tasks(limit, before, id, &visibility).await?
             }
             cluster => self.store.operation_summaries(limit, before, cluster, &visibility).await?,
-        })
+        };
+        let reasons = summaries.iter_mut().map(|summary| &mut summary.reason);
+        self.clusters.hidden_patroni_names(&permit.actor().rights).hide_all(reasons);
+        Ok(summaries)
     }
 
     /// Returns the details of an operation, with the actions that the actor may take. Key names that the actor may not
@@ -240,7 +250,10 @@ impl Operations {
             _ => false,
         };
         let steps = progress.steps;
-        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval, cleaned_up })
+        let mut detail =
+            OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval, cleaned_up };
+        self.clusters.hidden_patroni_names(&permit.actor().rights).hide_in_operation(&mut detail);
+        Ok(detail)
     }
 
     /// Returns the output lines after a sequence number.
@@ -251,7 +264,9 @@ impl Operations {
         after: i64,
     ) -> Result<Vec<OutputLine>, CoreError> {
         self.load_permitted_operation(permit, id).await?;
-        Ok(self.store.output(id, after, MAX_OUTPUT_LINES).await?)
+        let mut lines = self.store.output(id, after, MAX_OUTPUT_LINES).await?;
+        self.clusters.hidden_patroni_names(&permit.actor().rights).hide_in_output(&mut lines);
+        Ok(lines)
     }
 
     /// Applies a user's action to an operation: continue, retry, skip, roll back, cancel or finish manually. It is
@@ -340,7 +355,9 @@ impl Operations {
         };
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
         self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &object)).await?;
-        self.operation_summary(id).await
+        let mut summary = self.operation_summary(id).await?;
+        self.clusters.hidden_patroni_names(&actor.rights).hide(&mut summary.reason);
+        Ok(summary)
     }
 
     /// Stores an action with its audit record and resumes the engine. Returns `Conflict` if the action is not available

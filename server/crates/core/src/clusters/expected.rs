@@ -13,11 +13,12 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::protection::is_comparable;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::expected::{Expected, Observed, OwnDeletion, has_comparable_data};
+use quorate_domain::clusters::patroni::hidden::HiddenNames;
 use quorate_domain::clusters::patroni::placement::resembles_host;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniNode};
-use quorate_domain::keys::Key;
+use quorate_domain::keys::{Key, Private};
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
-use quorate_domain::{ClusterId, HostId, Problem, SnapshotId, Timestamp};
+use quorate_domain::{ClusterId, HostId, Problem, Rights, SnapshotId, Timestamp};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -150,15 +151,33 @@ impl Clusters {
     }
 
     /// The Patroni clusters at the last comparison, without a request to etcd. `None` until the keys have been read.
-    pub(crate) fn known_patroni(&self, id: &ClusterId) -> Option<KnownPatroni> {
+    pub(crate) fn known_patroni(&self, id: &ClusterId) -> Option<Private<KnownPatroni>> {
         let view = self.latest_view(id).ok().filter(|view| is_comparable(view));
         let polled = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision.0));
         self.expected(id, |record| {
             // An idle cluster is not read again, because its revision shows that no key has changed.
             let is_current = record.data.as_ref().is_some_and(|data| Some(data.count.revision) == polled);
             let known = record.known_patroni.clone()?;
-            Some(if is_current { KnownPatroni { read_at: self.now(), ..known } } else { known })
+            let read_at = if is_current { self.now() } else { known.read_at };
+            Some(Private::new(Some(id.clone()), KnownPatroni { read_at, ..known }))
         })
+    }
+
+    /// The names of Patroni's scopes and nodes that key rules hide. An operation on a host can concern any cluster.
+    pub fn hidden_patroni_names(&self, rights: &Rights) -> HiddenNames {
+        if !rights.has_key_rules() {
+            return HiddenNames::default();
+        }
+
+        let (mut all, mut visible, mut public) = (Vec::new(), Vec::new(), Vec::new());
+        let ids: Vec<ClusterId> = self.trackers().keys().cloned().collect();
+        for id in ids {
+            let (Some(known), Ok(view)) = (self.known_patroni(&id), self.latest_view(&id)) else { continue };
+            visible.extend(known.clone().shown_to(rights).clusters);
+            all.extend(known.for_console().clusters);
+            public.extend(view.members.iter().map(|member| member.name.clone()).chain([view.name.clone()]));
+        }
+        HiddenNames::new(&all, &visible, public)
     }
 
     /// An operation can end between two polls without a trace in the view.

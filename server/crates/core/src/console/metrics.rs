@@ -11,8 +11,8 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::snapshots::BackupHealth;
 use quorate_domain::clusters::{ClusterView, HealthLevel, MemberRole, Reachability};
 use quorate_domain::monitoring::findings::Finding;
-use quorate_domain::{ClusterId, Timestamp};
-use std::collections::BTreeMap;
+use quorate_domain::{Rights, Role, Timestamp};
+use std::collections::{BTreeMap, HashSet};
 use text::MetricsWriter;
 
 /// The maximum age of a reported latency: a little more than two polling rounds.
@@ -53,29 +53,28 @@ impl Console {
     }
 
     fn render_finding_metrics(&self, permit: Option<&Permit<act::ViewClusters>>) -> String {
-        let is_visible =
-            |cluster: Option<&ClusterId>| permit.is_none_or(|permit| permit.actor().rights.can_see_object_in(cluster));
-        let line = |text: &mut MetricsWriter, name: &str, cluster: &str, finding: &Finding| {
-            let (code, severity) = (finding.code.name(), finding.severity.name());
-            let labels = [("cluster", cluster), ("code", code), ("severity", severity), ("subject", &finding.subject)];
-            text.sample(name, &labels, 1.0);
-        };
-        let (findings, alerts) = (self.monitoring.all_findings(), self.monitoring.firing_alerts());
+        let families = [
+            ("quorate_finding", "1 for each current finding that is not dismissed."),
+            ("quorate_alert_firing", "1 for each alert that is firing."),
+            ("quorate_alert_silenced", "1 for each firing alert that a silence covers."),
+        ];
+        let unrestricted = Rights::from_role(Role::Viewer);
+        let rights = permit.map_or(&unrestricted, |permit| &permit.actor().rights);
         let mut text = MetricsWriter::default();
-        text.family("quorate_finding", "1 for each current finding that is not dismissed.");
-        for status in findings.iter().filter(|status| !status.dismissed && is_visible(status.cluster.as_ref())) {
-            line(&mut text, "quorate_finding", &status.cluster_name, &status.finding);
-        }
-        text.family("quorate_alert_firing", "1 for each alert that is firing.");
-        for alert in alerts.iter().filter(|alert| is_visible(alert.cluster.as_ref())) {
-            line(&mut text, "quorate_alert_firing", &alert.cluster_name, &alert.finding);
-        }
-
-        let silences = self.monitoring.active_silences();
-        text.family("quorate_alert_silenced", "1 for each firing alert that a silence covers.");
-        for alert in alerts.iter().filter(|alert| is_visible(alert.cluster.as_ref())) {
-            if alert.silenced_by(&silences).is_some() {
-                line(&mut text, "quorate_alert_silenced", &alert.cluster_name, &alert.finding);
+        for ((name, help), findings) in families.into_iter().zip(self.monitoring.findings_for_metrics()) {
+            text.family(name, help);
+            // Findings with a hidden subject have the same labels, and Prometheus rejects a repeated series.
+            let mut written = HashSet::new();
+            for (cluster, finding) in
+                findings.into_iter().filter(|(_, found)| rights.can_see_object_in(found.cluster()))
+            {
+                let Finding { code, severity, subject, .. } = finding.shown_to(rights);
+                if written.insert((cluster.clone(), code.name(), severity, subject.clone())) {
+                    let (code, severity) = (code.name(), severity.name());
+                    let labels =
+                        [("cluster", &*cluster), ("code", code), ("severity", severity), ("subject", &*subject)];
+                    text.sample(name, &labels, 1.0);
+                }
             }
         }
         text.finish()

@@ -148,7 +148,10 @@ impl Console {
         for (view, (served, etcd_auth)) in views.iter().zip(results) {
             let (name, mut entry) = (Some(view.name.as_str()), ClusterReport::new(view));
             entry.readiness = lists.remove(&view.id);
-            entry.versions.extend(self.patroni_versions(&view.id));
+            entry.versions.extend(self.patroni_versions(actor, &view.id));
+            if actor.rights.has_key_rules_in(&view.id) {
+                omit(&mut report, Section::Versions, name, "The reader's key rules can hide Patroni clusters");
+            }
             let backups = self.reported_backups(actor, &view.id, statuses.remove(&view.id)).await;
             entry.backups = keep(&mut report, &[Section::Backups, Section::Drills], name, backups);
             entry.etcd_auth = keep(&mut report, &[Section::EtcdUsers], name, etcd_auth);
@@ -244,8 +247,9 @@ impl Console {
         Ok(())
     }
 
-    fn patroni_versions(&self, id: &ClusterId) -> Vec<ReportedVersion> {
+    fn patroni_versions(&self, actor: &Actor, id: &ClusterId) -> Vec<ReportedVersion> {
         let Some(known) = self.clusters.known_patroni(id) else { return Vec::new() };
+        let known = known.shown_to(&actor.rights);
         let versions = known.nodes().map(|node| ReportedVersion {
             software: "Patroni".into(),
             node: node.name.clone(),

@@ -71,9 +71,9 @@ impl Monitoring {
         }
 
         // The audit log has its own rule for key names, which applies to the object.
-        let folder = findings.iter().find_map(|finding| finding.keys.first()).cloned().unwrap_or_default();
+        let folder = findings[0].keys.first().filter(|_| findings.len() == 1).cloned().unwrap_or_default();
         let object = self.audit.format_key_object(&view.id, &folder).await?;
-        findings.iter_mut().for_each(|finding| finding.hide_keys(|_| false));
+        findings.iter_mut().for_each(|finding| finding.hide_quoted_keys(|_| false));
         let detail = findings.iter().map(|finding| format!("{}. {}", finding.title(), finding.summary()));
         let draft = AuditDraft::by(permit.actor(), "cluster.accept_loss", &object);
         let draft = draft.detail(&Vec::from_iter(detail).join(" "));

@@ -9,6 +9,7 @@ use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::readiness::{Probed, Readiness, ReadinessFacts, StepStatus, readiness};
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::etcd::auth::EtcdAuth;
+use quorate_domain::keys::Private;
 use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
 use quorate_domain::monitoring::findings::{FindingSettings, release_list_finding};
 use quorate_domain::{ClusterId, Timestamp};
@@ -83,6 +84,7 @@ impl Monitoring {
         let list = |(record, settings): (&ClusterRecord, &FindingSettings)| {
             let id = &record.id;
             let (view, patroni) = (self.clusters.latest_view(id).ok()?, self.clusters.known_patroni(id));
+            let patroni = patroni.map(Private::for_console);
             let ((facts, health), (has_auto_reclaim, default_storage)) = (backups.get(id)?, stored.get(id)?);
             let probed = probes.get(id).map(|probe| probe.probed).unwrap_or_default();
             let users = probes.get(id).and_then(|probe| probe.users.as_ref());

@@ -4,23 +4,43 @@ use super::Monitoring;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
-use quorate_domain::Problem;
 use quorate_domain::ids::SilenceId;
-use quorate_domain::monitoring::findings::{NewSilence, Silence};
+use quorate_domain::keys::Private;
+use quorate_domain::monitoring::findings::{Alert, Finding, NewSilence, Silence};
+use quorate_domain::redaction::HIDDEN;
+use quorate_domain::{ClusterId, Problem, ProblemKind, Rights};
 use std::sync::Arc;
+
+/// Findings with the names of their clusters.
+pub(crate) type NamedFindings = Vec<(String, Private<Finding>)>;
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {
     /// The silences that the last evaluation applied.
-    pub(crate) fn active_silences(&self) -> Arc<Vec<Silence>> {
+    pub(super) fn active_silences(&self) -> Arc<Vec<Silence>> {
         self.active_silences.borrow().clone()
+    }
+
+    /// The findings that are not dismissed, those of the firing alerts, and those of the silenced alerts.
+    pub(crate) fn findings_for_metrics(&self) -> [NamedFindings; 3] {
+        let named = |name: &str, cluster: &Option<ClusterId>, finding: &Finding| {
+            (name.to_owned(), Private::new(cluster.clone(), finding.clone()))
+        };
+        let of_alert = |alert: &Alert| named(&alert.cluster_name, &alert.cluster, &alert.finding);
+        let (findings, alerts, silences) = (self.all_findings(), self.firing_alerts(), self.active_silences());
+        let current = findings.iter().filter(|status| !status.dismissed);
+        [
+            current.map(|status| named(&status.cluster_name, &status.cluster, &status.finding)).collect(),
+            alerts.iter().map(of_alert).collect(),
+            alerts.iter().filter(|alert| alert.silenced_by(&silences).is_some()).map(of_alert).collect(),
+        ]
     }
 
     /// The active silences that the caller sees.
     pub async fn silences(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Silence>, CoreError> {
-        let mut silences = self.store.silences(self.now()).await?;
-        silences.retain(|silence| permit.actor().rights.can_see_object_in(silence.cluster.as_ref()));
-        Ok(silences)
+        let (mut silences, rights) = (self.store.silences(self.now()).await?, &permit.actor().rights);
+        silences.retain(|silence| rights.can_see_object_in(silence.cluster.as_ref()));
+        Ok(silences.into_iter().map(|silence| shown_to(rights, silence)).collect())
     }
 
     pub async fn create_silence(
@@ -38,6 +58,9 @@ impl Monitoring {
             return Err(Problem::invalid(errors).into());
         }
         let silence = new.into_silence(SilenceId::from_random(self.random()), cluster_name, permit.actor().label());
+        if shown_to(&permit.actor().rights, silence.clone()) != silence || silence.subject == HIDDEN {
+            return Err(Problem::new(ProblemKind::Forbidden, "Your key rules hide the subject of this alert").into());
+        }
 
         let mut tx = self.store.begin().await?;
         tx.insert_silence(&silence).await?;
@@ -59,6 +82,10 @@ impl Monitoring {
 
         self.evaluate().await
     }
+}
+
+fn shown_to(rights: &Rights, silence: Silence) -> Silence {
+    Private::new(silence.cluster.clone(), silence).shown_to(rights)
 }
 
 fn audit_draft(permit: &Permit<act::ConfigureClusters>, action: &str, silence: &Silence) -> AuditDraft {

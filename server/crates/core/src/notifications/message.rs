@@ -26,7 +26,7 @@ pub(super) struct Message {
 impl Message {
     pub fn new(mut alert: Alert, public_url: &str) -> Self {
         // The readers of a channel are unknown, so no key rule can permit a name.
-        alert.finding.hide_keys(|_| false);
+        alert.finding.hide_quoted_keys(|_| false);
         let finding = &alert.finding;
         let (state, text) = match alert.resolved_at {
             Some(_) if alert.cluster_removed => {

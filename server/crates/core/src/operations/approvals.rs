@@ -78,6 +78,7 @@ impl Operations {
         if let Some(plan) = &mut plan {
             redact(&permit.actor().rights, plan);
         }
+        let plan = plan.map(|plan| self.plan_shown_to(permit.actor(), plan));
         let decisions = available_decisions(permit.actor(), &request, is_in_reach, can_approve);
         Ok(ApprovalDetail { request, plan, decisions })
     }
@@ -89,7 +90,8 @@ impl Operations {
             return Err(CoreError::conflict("This request is to disable the two-person rule, so it has no plan"));
         }
         let plan = self.make_plan(permit, &row.request.kind, parse_stored_json(&row.params)?).await?;
-        Ok(ApprovalCheck { same: matches_reviewed_plan(&plan, &row)?, plan: self.plan_view(&plan).await? })
+        let view = self.plan_shown_to(permit.actor(), self.plan_view(&plan).await?);
+        Ok(ApprovalCheck { same: matches_reviewed_plan(&plan, &row)?, plan: view })
     }
 
     /// Approves a request and starts its operation if the plan is unchanged. Otherwise starts nothing and returns the
@@ -133,7 +135,8 @@ impl Operations {
             ensure_open(&self.approval_row(actor, id).await?.request)?;
         }
         let Some(superseded) = start_check? else {
-            return Ok(ApprovalOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
+            let plan = Box::new(self.plan_shown_to(actor, self.plan_view(&plan).await?));
+            return Ok(ApprovalOutcome::PlanChanged { plan });
         };
         // Check the requester again: planning can take seconds, and rights or tokens may have been revoked since.
         self.requester_access_or_void_request(request, row.token.as_ref()).await?;

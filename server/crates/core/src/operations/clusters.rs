@@ -8,6 +8,7 @@ use quorate_domain::backups::snapshots::{SnapshotState, SurvivorSummary};
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniCluster};
 use quorate_domain::clusters::removal::CredentialLoss;
+use quorate_domain::keys::Private;
 use quorate_domain::operations::ReferencedResources;
 use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::operations::plan::OperationClass;
@@ -69,12 +70,13 @@ impl Operations {
     /// Queries the Patroni scopes that store their state in the permit's cluster.
     pub async fn patroni(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<PatroniCluster>, CoreError> {
         let id = permit.cluster()?;
-        Ok(self.engine()?.patroni(id).await?)
+        let clusters = Private::new(Some(id.clone()), self.engine()?.patroni(id).await?);
+        Ok(clusters.shown_to(&permit.actor().rights))
     }
 
     /// The last known Patroni clusters, which also covers an outage. etcd is queried only if none is known.
     pub async fn patroni_health(&self, permit: &Permit<act::ViewClusters>) -> Result<KnownPatroni, CoreError> {
-        match self.clusters.known_patroni(permit.cluster()?) {
+        match self.clusters.known_patroni(permit.cluster()?).map(|known| known.shown_to(&permit.actor().rights)) {
             Some(known) if !known.clusters.is_empty() => Ok(known),
             _ => Ok(KnownPatroni { clusters: self.patroni(permit).await?, read_at: self.clock.now() }),
         }

@@ -1,5 +1,5 @@
-//! Redacts key names from plans for users whose key rules hide them. Only plans name keys; titles, logs and output have
-//! counts only.
+//! Redacts key names from the plans of bulk key operations, for users whose key rules hide them. Only the plans of these
+//! operations name keys; their titles, logs and output have counts only.
 
 use crate::keys::{KeyLocation, key_locations};
 use quorate_domain::operations::plan::{EffectView, PlanView};

@@ -4,6 +4,7 @@
 use crate::error::CoreError;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
+use quorate_domain::keys::Private;
 use quorate_domain::operations::acceptance::{ACCEPT, PLAIN_HTTP_CLIENTS};
 use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::{OperationKind, OperationState};
@@ -18,9 +19,12 @@ impl Operations {
         permit: &Permit<act::ControlOperations>,
         id: &OperationId,
     ) -> Result<ClientSurvey, CoreError> {
-        self.load_permitted_operation(permit, id).await?;
-        let survey = self.survey_tls_clients(id).await?;
-        survey.ok_or_else(|| CoreError::conflict(format!("Operation {id} does not wait to close plain HTTP")))
+        let (row, rights) = (self.load_permitted_operation(permit, id).await?, &permit.actor().rights);
+        let is_not_waiting = || CoreError::conflict(format!("Operation {id} does not wait to close plain HTTP"));
+        let mut survey = self.survey_tls_clients(id).await?.ok_or_else(is_not_waiting)?;
+        self.clusters.hidden_patroni_names(rights).hide_in_clients(&mut survey);
+        survey.patroni = Private::new(row.cluster, survey.patroni).shown_to(rights);
+        Ok(survey)
     }
 
     /// Refuses a confirmation that would cut off a client, unless `accept` names that check. Returns the object of the

@@ -4,6 +4,7 @@
 //! Settings" in Patroni's documentation), unless `failsafe_mode` is on and it reaches all replicas ("DCS Failsafe
 //! Mode").
 
+pub mod hidden;
 pub mod leases;
 pub mod placement;
 pub mod reboot;
@@ -11,6 +12,7 @@ pub mod removal;
 
 use crate::Timestamp;
 use crate::etcd::version::Version;
+use crate::keys::{Key, NamesKeys};
 use crate::operations::acceptance::PATRONI_OUTAGE;
 use crate::operations::plan::Check;
 use serde::{Deserialize, Serialize};
@@ -133,6 +135,18 @@ pub struct PatroniNode {
 impl KnownPatroni {
     pub fn nodes(&self) -> impl Iterator<Item = &PatroniNode> {
         self.clusters.iter().flat_map(|cluster| &cluster.nodes)
+    }
+}
+
+impl NamesKeys for KnownPatroni {
+    fn hide_names(&mut self, is_visible: &dyn Fn(&Key) -> bool) {
+        self.clusters.hide_names(is_visible);
+    }
+}
+
+impl NamesKeys for Vec<PatroniCluster> {
+    fn hide_names(&mut self, is_visible: &dyn Fn(&Key) -> bool) {
+        self.retain(|cluster| is_visible(&Key::raw(&cluster.scope.prefix())));
     }
 }
 

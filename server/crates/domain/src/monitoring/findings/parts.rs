@@ -1,8 +1,8 @@
 //! The parts of a finding: what is wrong, what to do, and the lines of evidence. `Finding::evidence` is derived from them.
 
-use super::{Finding, FindingCode};
+use super::{Finding, FindingCode, Silence, patroni};
 use crate::Timestamp;
-use crate::keys::Key;
+use crate::keys::{Key, NamesKeys};
 use crate::monitoring::diagnosis::CauseKind;
 use crate::plural::join_with_and;
 use crate::redaction::HIDDEN;
@@ -210,6 +210,15 @@ impl Finding {
 
     /// Replaces the key names for which `is_visible` is false.
     pub fn hide_keys(&mut self, is_visible: impl Fn(&Key) -> bool) {
+        self.hide_quoted_keys(&is_visible);
+        hide_subject(self.code, &mut self.subject, &is_visible);
+        if !is_visible(&Key::default()) {
+            patroni::hide_affected(self);
+        }
+    }
+
+    /// Like [`Self::hide_keys`], but keeps the names of Patroni clusters, by which a receiver identifies an alert.
+    pub fn hide_quoted_keys(&mut self, is_visible: impl Fn(&Key) -> bool) {
         // One name can contain another.
         self.keys.sort_by_key(|key| std::cmp::Reverse(key.0.len()));
         if self.code == FindingCode::KeysDeleted && !self.keys.iter().all(&is_visible) {
@@ -229,6 +238,24 @@ impl Finding {
         self.commands.clear();
         self.details.iter_mut().for_each(|detail| detail.values.clear());
         self.derive_evidence();
+    }
+}
+
+impl NamesKeys for Finding {
+    fn hide_names(&mut self, is_visible: &dyn Fn(&Key) -> bool) {
+        self.hide_keys(is_visible);
+    }
+}
+
+impl NamesKeys for Silence {
+    fn hide_names(&mut self, is_visible: &dyn Fn(&Key) -> bool) {
+        hide_subject(self.code, &mut self.subject, is_visible);
+    }
+}
+
+fn hide_subject(code: FindingCode, subject: &mut String, is_visible: &dyn Fn(&Key) -> bool) {
+    if patroni::has_prefix_as_subject(code) && !is_visible(&Key::raw(subject)) {
+        HIDDEN.clone_into(subject);
     }
 }
 

@@ -3,12 +3,17 @@
 use super::losses::minute;
 use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
 use crate::Timestamp;
+use crate::keys::Key;
 use crate::plural::join_with_and;
+use crate::redaction::HIDDEN;
 
 /// Longer than a failover.
 const LEADERLESS_MILLIS: u64 = 60_000;
 /// The impact is part of an alert's title.
 const MAX_NAMES: usize = 3;
+const AFFECTED: &str = "Patroni affected: ";
+const AT_RISK: &str = "Patroni at risk: ";
+const ALL_NAMES: &str = "Patroni clusters: ";
 
 pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     let losses = observed.losses;
@@ -20,26 +25,31 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     findings
 }
 
+pub(super) fn has_prefix_as_subject(code: Code) -> bool {
+    matches!(code, Code::PatroniLeaderLost | Code::PatroniReplicaLost | Code::PatroniPaused)
+}
+
+fn about(code: Code, prefix: &str, problem: String) -> Finding {
+    Finding { keys: vec![Key::raw(prefix)], ..Finding::new(code, Severity::Warning, problem).with_subject(prefix) }
+}
+
 fn leader_finding(prefix: &str, since: Timestamp) -> Finding {
     let problem = format!("This Patroni cluster has had no leader since {}.", minute(since));
-    Finding::new(Code::PatroniLeaderLost, Severity::Warning, problem)
-        .with_subject(prefix)
+    about(Code::PatroniLeaderLost, prefix, problem)
         .with_impact("PostgreSQL probably rejects writes.")
         .with_advice("Check Patroni's log, and that its etcd endpoints are current members.")
 }
 
 fn replica_finding(prefix: &str, since: Timestamp) -> Finding {
     let problem = format!("This Patroni cluster has had no replica that can take over since {}.", minute(since));
-    Finding::new(Code::PatroniReplicaLost, Severity::Warning, problem)
-        .with_subject(prefix)
+    about(Code::PatroniReplicaLost, prefix, problem)
         .with_impact("PostgreSQL cannot fail over.")
         .with_advice("Start or repair a replica. If you removed the last replica on purpose, accept the loss.")
 }
 
 fn pause_finding(prefix: &str, since: Timestamp) -> Finding {
     let problem = format!("This Patroni cluster has been paused at least since {}.", minute(since));
-    Finding::new(Code::PatroniPaused, Severity::Warning, problem)
-        .with_subject(prefix)
+    about(Code::PatroniPaused, prefix, problem)
         .with_impact("PostgreSQL does not fail over, and does not start after a boot.")
         .with_advice("Run patronictl resume when the maintenance is complete.")
 }
@@ -48,23 +58,32 @@ fn pause_finding(prefix: &str, since: Timestamp) -> Finding {
 pub(super) fn name_affected(finding: &mut Finding, names: &[String]) {
     let relation = match finding.code {
         _ if names.is_empty() => return,
-        Code::NoQuorum | Code::NoSpace | Code::Corrupt | Code::DataLost => "affected",
+        Code::NoQuorum | Code::NoSpace | Code::Corrupt | Code::DataLost => AFFECTED,
         Code::Unreachable
         | Code::MemberDown
         | Code::ToleranceLost
         | Code::DataDivergence
         | Code::SplitCluster
-        | Code::ClonedMember => "at risk",
+        | Code::ClonedMember => AT_RISK,
         _ => return,
     };
 
     let mut shown = Vec::from_iter(names.iter().take(MAX_NAMES).cloned());
     if names.len() > MAX_NAMES {
         shown.push(format!("{} more", names.len() - MAX_NAMES));
-        finding.add_sentence(&format!("Patroni clusters: {}.", names.join(", ")));
+        finding.add_sentence(&format!("{ALL_NAMES}{}.", names.join(", ")));
     }
-    let impact = format!("{} Patroni {relation}: {}.", finding.impact, join_with_and(&shown));
+    let impact = format!("{} {relation}{}.", finding.impact, join_with_and(&shown));
     impact.trim_start().clone_into(&mut finding.impact);
+    finding.derive_evidence();
+}
+
+/// Removes the names that [`name_affected`] has added. A stored alert has them only as text.
+pub(super) fn hide_affected(finding: &mut Finding) {
+    let end_of = |label: &str| Some(finding.impact.find(label)? + label.len());
+    let Some(start) = end_of(AFFECTED).or_else(|| end_of(AT_RISK)) else { return };
+    finding.impact.replace_range(start.., &format!("{HIDDEN}."));
+    finding.details.retain(|detail| !detail.text.starts_with(ALL_NAMES));
     finding.derive_evidence();
 }
 
@@ -76,6 +95,22 @@ mod tests {
         let mut finding = Finding::new(code, Severity::Critical, "Broken.").with_impact(impact);
         name_affected(&mut finding, &Vec::from_iter(names.iter().map(|name| (*name).to_owned())));
         finding
+    }
+
+    #[test]
+    fn patroni_names_follow_the_key_rules() {
+        let is_visible = |key: &Key| key.as_bytes().starts_with(b"/service/shop/");
+        let outage = named(Code::NoQuorum, "Writes fail.", &["a", "b", "c", "payroll"]);
+        for mut finding in [outage, leader_finding("/service/payroll/", Timestamp(0))] {
+            finding.hide_keys(|_| true);
+            assert!(format!("{} {}", finding.title(), finding.evidence).contains("payroll"), "{finding:?}");
+            finding.hide_keys(is_visible);
+            assert!(!serde_json::to_string(&finding).unwrap().contains("payroll"), "{finding:?}");
+        }
+
+        let mut own = pause_finding("/service/shop/", Timestamp(0));
+        own.hide_keys(is_visible);
+        assert_eq!(own.subject, "/service/shop/");
     }
 
     #[test]

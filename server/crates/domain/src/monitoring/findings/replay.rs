@@ -90,6 +90,11 @@ impl RuleInput {
             loss.folder = Key(HIDDEN.into());
         }
 
+        let Losses { patroni, patroni_without_replica, paused_patroni, .. } = &mut self.losses;
+        for (prefix, _) in patroni.iter_mut().chain(patroni_without_replica).chain(paused_patroni) {
+            HIDDEN.clone_into(prefix);
+        }
+
         if let Some(operation) = &mut self.operation
             && OperationKind::parse(&operation.kind).is_none_or(|kind| kind.properties().changes_keys)
         {
