@@ -7,7 +7,7 @@ mod filter;
 mod integrity;
 
 use crate::components::display::{
-    Cell, Column, DataTable, Icon, Row, Tone, empty_state, empty_state_with_action, time,
+    Cell, Column, DataTable, Icon, Row, Tone, empty_state, empty_state_with_action, text_note, time,
 };
 use crate::components::forms::{Button, ButtonVariant, Field, Select, link_button, prevent_default};
 use crate::components::load;
@@ -162,8 +162,11 @@ fn filter_form(query: Memo<String>) -> AnyView {
 
 fn audit_log_view(page: AuditPage, params: &AuditUrlQuery) -> AnyView {
     let shipping = page.shipping.iter().map(forwarding_status_view).collect_view();
+    let notice = (!page.notice.is_empty())
+        .then(|| text_note(Tone::Risk, format!("You see and export only a part of the audit log. {}", page.notice)));
     view! {
         {shipping}
+        {notice}
         {event_table(&page, params)}
         {pagination(page.next, params)}
         {integrity::panel(&page.head)}

@@ -54,9 +54,11 @@ pub async fn list_audit_events(
 
 /// Export the audit log
 ///
-/// Returns the matching entries as a file, oldest first.
+/// Returns the matching entries as a file, oldest first. If the caller's permissions hide a part of the log,
+/// `Quorate-Notice` says so.
 #[utoipa::path(get, path = "/api/v1/audit/export", tag = "audit", params(AuditFilter, AuditFileQuery),
-    responses((status = 200, body = AuditEvent, content_type = "application/x-ndjson")))]
+    responses((status = 200, body = AuditEvent, content_type = "application/x-ndjson",
+        headers(("Quorate-Notice" = String)))))]
 pub async fn export_audit_events(
     State(state): State<AppState>,
     caller: Caller,

@@ -1,6 +1,6 @@
 //! The audit log download. An error before the first byte is a problem response; a later error aborts the transfer.
 
-use crate::api::caller::Params;
+use crate::api::caller::{Params, notice_header};
 use crate::api::problem::ApiProblem;
 use crate::session::SessionActor;
 use crate::state::AppState;
@@ -45,10 +45,11 @@ pub async fn export_response(
     let permit = state.console.auth.permit::<act::ViewAudit>(actor, Scope::Global).await?;
     let format = query.format.as_deref().unwrap_or("ndjson").parse::<AuditFormat>();
     let format = format.map_err(|message| Problem::field("format", message))?;
-    let chunks = state.console.audit.export_audit(&permit, filter, format).await?;
+    let export = state.console.audit.export_audit(&permit, filter, format).await?;
+    let name = if export.notice.is_empty() { "audit" } else { "audit-partial" };
     let headers = [
         (header::CONTENT_TYPE, format.content_type().to_owned()),
-        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"audit.{}\"", format.extension())),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.{}\"", format.extension())),
     ];
-    Ok((headers, Body::from_stream(chunks)).into_response())
+    Ok((headers, notice_header(export.notice), Body::from_stream(export.parts)).into_response())
 }

@@ -1,11 +1,15 @@
 //! Reading the audit log: paging, filters, export and integrity verification.
 
+use crate::keys::ClusterFixture;
 use crate::support::{Api, App, assert_contains_all};
 use quorate_domain::audit::{AuditEvent, AuditOutcome, AuditPage, AuditVerdict};
+use quorate_domain::auth::tokens::CreateToken;
 use quorate_domain::{Role, Timestamp};
 use quorate_store::{DATABASE_FILE, NewAuditEntry};
+use quorate_testkit::etcd::EtcdCluster;
 use quorate_testkit::json::ReplyExt;
 use reqwest::{Method, Response, StatusCode};
+use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, SqliteConnection};
@@ -186,6 +190,46 @@ async fn audit_log_hides_key_names_outside_the_users_key_rules() {
     let verdict = reader.audit_verdict("").await;
     assert!(verdict.is_intact() && verdict.head.is_empty());
     assert_eq!(app.api_as(Role::Admin, false).await.audit_page("object=salary").await.events.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn admin_without_access_to_one_cluster_gets_the_other_records_and_a_notice() {
+    let (fixture, other_etcd) = tokio::join!(ClusterFixture::new(1), EtcdCluster::start(1));
+    let (app, admin) = (&fixture.app, &fixture.admin);
+    let hidden = admin.adopt("payroll", other_etcd.member(0).client_url(), Value::Null).await;
+    for cluster in [&fixture.cluster, &hidden] {
+        let put = json!({"key": "/a", "seen": "0", "value": "x"});
+        admin.call_ok(Method::PUT, &format!("/clusters/{cluster}/keys/value"), put).await;
+        admin.post(&format!("/clusters/{cluster}/snapshots"), json!({})).await;
+    }
+    // The hidden cluster's records stay hidden when a visible cluster takes its name.
+    admin.call_ok(Method::PUT, &format!("/clusters/{hidden}/name"), json!({"name": "salaries"})).await;
+    append_records(app, [row(1, "otto", "future.action", "salaries")]).await;
+
+    app.add_user("second", Role::Admin).await;
+    let roles = format!("/users/{}/cluster-roles", app.user_id("second").await);
+    admin.call_ok(Method::PUT, &roles, json!([{"cluster": hidden, "role": "none"}])).await;
+    let token = app.console.auth.create_cli_token(Some("second"), CreateToken::new("export", Role::Admin)).await;
+    let reader = Api::new(app.address, token.expect("token").1.expose_secret());
+
+    let response = reader.fetch_response("/audit/export").await;
+    let notice = response.headers()["quorate-notice"].to_str().expect("text").to_owned();
+    assert!(notice.contains("omitted"), "{notice}");
+    assert_eq!(response.headers()["content-disposition"], "attachment; filename=\"audit-partial.ndjson\"");
+    let file = response.text().await.expect("file");
+    assert!(["payroll", "salaries", &hidden].iter().all(|name| !file.contains(name)), "{file}");
+    assert_contains_all(&file, &["orders /a", "Adopt orders", "-orders-etcd-backup.db", "user.add", "Partial export"]);
+    assert_eq!(reader.audit_page("").await.notice, notice);
+    assert_contains_all(&app.logged_in("second").await.html("/audit").await, &[&notice]);
+
+    let recorded = admin.audit_page("action=audit.export_start").await;
+    assert_eq!(
+        (recorded.events[0].detail.clone(), recorded.notice.as_str()),
+        (format!("Partial export. {notice}"), "")
+    );
+    admin.call_ok(Method::PUT, &format!("/clusters/{}/name", fixture.cluster), json!({"name": "payroll"})).await;
+    assert_eq!(reader.audit_page("object=payroll&action=key.put").await.events, []);
+    assert!(admin.audit_verdict("").await.is_intact());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,17 +9,17 @@ mod transfer;
 mod unauthenticated;
 
 pub use crate::config::audit_sinks::{AuditSink, SyslogServer, SyslogTransport, WebhookUrl};
-pub use export::AuditFormat;
+pub use export::{AuditExport, AuditFormat};
+pub use object_names::AuditObject;
 pub use transfer::FileParts;
 pub(crate) use transfer::PartSender;
 
 use crate::actor::Actor;
 use crate::context::{OpenedSnapshots, area};
 use crate::error::CoreError;
-use crate::permit::{Permit, act, denial_audit_action};
+use crate::permit::{Permit, act};
 use quorate_domain::audit::{AuditFilter, AuditOutcome, AuditPage, AuditVerdict};
-use quorate_domain::keys::is_key_action;
-use quorate_domain::{Action, Problem, Timestamp};
+use quorate_domain::{Problem, Rights, Timestamp};
 use quorate_store::{AuditAnchor, AuditRedaction, NewAuditEntry, Tx};
 use std::sync::Arc;
 
@@ -29,13 +29,14 @@ const MAX_FIELD_CHARS: usize = 400;
 
 pub(crate) const CONSOLE_ACTOR: &str = "console";
 
-/// An audit record that has not been written yet.
+/// An audit record that has not been written yet. Readers with key rules or hidden clusters see it only as far as
+/// [`quorate_domain::audit::Content`] declares its action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditDraft {
     actor: String,
     source: String,
     action: String,
-    object: String,
+    object: AuditObject,
     outcome: AuditOutcome,
     detail: String,
 }
@@ -43,27 +44,27 @@ pub struct AuditDraft {
 #[quorate_macros::boxed_futures]
 impl AuditDraft {
     /// Creates a record with the outcome `Ok`. `action` has the form `noun.verb`.
-    pub fn by(actor: &Actor, action: &str, object: &str) -> Self {
+    pub fn by(actor: &Actor, action: &str, object: impl Into<AuditObject>) -> Self {
         Self::by_name(&actor.label(), &actor.source, action, object)
     }
 
-    pub fn by_console(action: &str, object: &str) -> Self {
+    pub fn by_console(action: &str, object: impl Into<AuditObject>) -> Self {
         Self::by_name(CONSOLE_ACTOR, "", action, object)
     }
 
     /// Creates a record for a caller that has no `Actor` yet, such as a login attempt or the use of a setup code.
-    pub fn by_name(actor: &str, source: &str, action: &str, object: &str) -> Self {
+    pub fn by_name(actor: &str, source: &str, action: &str, object: impl Into<AuditObject>) -> Self {
         Self {
             actor: sanitize(actor),
             source: sanitize(source),
             action: action.to_owned(),
-            object: sanitize(object),
+            object: object.into(),
             outcome: AuditOutcome::Ok,
             detail: String::new(),
         }
     }
 
-    pub(crate) fn with_same_actor(&self, action: &str, object: &str) -> Self {
+    pub(crate) fn with_same_actor(&self, action: &str, object: impl Into<AuditObject>) -> Self {
         Self::by_name(&self.actor, &self.source, action, object)
     }
 
@@ -82,9 +83,10 @@ impl AuditDraft {
 
     /// Writes the record in the transaction of the audited change. The caller must not commit if this fails.
     pub async fn write(self, tx: &mut Tx, at: Timestamp) -> Result<(), CoreError> {
-        let Self { actor, source, action, object, outcome, detail } = self;
-        tx.insert_audit(&NewAuditEntry { at, actor, source, action, object, outcome, detail }).await?;
-        Ok(())
+        let Self { actor, source, action, object: AuditObject { text, key }, outcome, detail } = self;
+        let entry = NewAuditEntry { at, actor, source, action, object: sanitize(&text), outcome, detail };
+        let seq = tx.insert_audit(&entry).await?;
+        Ok(tx.set_audit_subject(seq, key).await?)
     }
 }
 
@@ -114,10 +116,8 @@ impl Audit {
         Ok(())
     }
 
-    /// Returns one page of the audit log, newest first. `before` is the cursor from the previous page.
-    ///
-    /// Key names are redacted for readers with key rules. Readers who cannot see every cluster get only their own
-    /// records, because other users' records may name any cluster.
+    /// Returns one page of the audit log as far as the reader may see it, newest first. `before` is the cursor from the
+    /// previous page.
     pub async fn audit_page(
         &self,
         permit: &Permit<act::ViewAudit>,
@@ -144,7 +144,8 @@ impl Audit {
         let next = events.last().map(|event| event.seq).filter(|_| has_more);
         let (newest, head) = self.store.audit_head().await?.unwrap_or_default();
         let head = if redaction.is_some() { String::new() } else { head };
-        Ok(AuditPage { events, next, head, shipping: self.forwarding_statuses(newest).await? })
+        let (shipping, notice) = (self.forwarding_statuses(newest).await?, notice_for(&permit.actor().rights));
+        Ok(AuditPage { events, next, head, shipping, notice })
     }
 
     /// Verifies the hash chain of the entire audit log. `anchor` is empty, or a chain head or record hash that was
@@ -163,21 +164,18 @@ impl Audit {
     }
 }
 
-/// Returns the redaction for an actor who has key rules or cannot see every cluster, and `None` for other actors. An
-/// actor with hidden clusters sees no records of other users, because those may name any cluster.
+/// `None` for an actor who sees the entire log.
 fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
-    let (has_key_rules, has_hidden_clusters) =
-        (actor.rights.has_key_rules(), !actor.rights.visible_clusters().is_all());
-    (has_key_rules || has_hidden_clusters).then(|| AuditRedaction {
-        only_user: has_hidden_clusters.then(|| actor.name.clone()),
-        actions: if has_key_rules { actions_that_name_keys() } else { Vec::new() },
-        detail: "Redacted: your key rules restrict which keys you can see".to_owned(),
-    })
+    let is_restricted = actor.rights.has_key_rules() || !actor.rights.visible_clusters().is_all();
+    is_restricted.then(|| AuditRedaction { user: actor.name.clone(), rights: actor.rights.clone() })
 }
 
-fn actions_that_name_keys() -> Vec<String> {
-    let denial_action_names = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(denial_audit_action);
-    ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denial_action_names).collect()
+fn notice_for(rights: &Rights) -> String {
+    let omitted = (!rights.visible_clusters().is_all())
+        .then_some("Records of other users are omitted if they can name a cluster to which the reader has no access.");
+    let redacted =
+        rights.has_key_rules().then_some("Records are redacted if they can name a key outside the reader's key rules.");
+    Vec::from_iter(omitted.into_iter().chain(redacted)).join(" ")
 }
 
 #[cfg(test)]
@@ -185,17 +183,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn audit_actions_that_contain_key_names_are_listed_for_redaction() {
-        let actions = actions_that_name_keys();
-        assert!(actions.contains(&"permit.read_values".to_owned()) && actions.contains(&"user.key_rules".to_owned()));
-        assert!(!actions.contains(&"permit.view_hosts".to_owned()));
-        assert!(actions.iter().all(|action| !action.contains(['?', '['])), "{actions:?}");
-    }
-
-    #[test]
     fn record_fields_are_single_line_and_truncated() {
-        let draft = AuditDraft::by_name("anna\nadmin ok", "10.0.0.1", "login.failed", &"x".repeat(5000));
+        let draft = AuditDraft::by_name("anna\nadmin ok", "10.0.0.1", "login.failed", "").detail(&"x".repeat(5000));
         assert_eq!(draft.actor, "anna\u{fffd}admin ok");
-        assert_eq!(draft.object.len(), MAX_FIELD_CHARS);
+        assert_eq!(draft.detail.len(), MAX_FIELD_CHARS);
     }
 }

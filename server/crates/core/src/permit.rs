@@ -6,6 +6,7 @@
 
 use crate::actor::{Actor, AuthMethod};
 use crate::error::CoreError;
+pub(crate) use quorate_domain::audit::denial_audit_action;
 use quorate_domain::auth::access::allows;
 use quorate_domain::keys::{self, Key};
 use quorate_domain::operations::plan::OperationClass;
@@ -273,14 +274,6 @@ fn key_rule_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<Strin
             format!("In this cluster, key rules allow {} to {verb} only under {}", actor.name, listed.join(", "))
         }
     })
-}
-
-/// Returns the audit action name for a denied permit.
-pub(crate) fn denial_audit_action(action: Action) -> String {
-    match serde_json::to_value(action) {
-        Ok(serde_json::Value::String(name)) => format!("permit.{name}"),
-        _ => "permit".into(),
-    }
 }
 
 #[cfg(test)]

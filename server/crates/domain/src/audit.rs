@@ -1,6 +1,10 @@
 //! Audit log entries, filters and integrity check results. An entry never contains a secret or a key's value.
 //! `core::audit` writes the entries, and `store::audit::chain` computes the hash chain.
 
+mod content;
+
+pub use content::{Content, denial_audit_action};
+
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -116,6 +120,9 @@ pub struct AuditPage {
     /// Forwarding destinations and their status.
     #[serde(default)]
     pub shipping: Vec<AuditShipping>,
+    /// What the caller's permissions hide; empty if the caller sees the entire log.
+    #[serde(default)]
+    pub notice: String,
 }
 
 /// An external destination for audit log entries.

@@ -13,8 +13,9 @@ use crate::database::cells::RowExt;
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
 use chain::{ChainVerifier, HASH_FORMAT};
-use quorate_domain::Timestamp;
 use quorate_domain::audit::{AuditEvent, AuditFilter, AuditOutcome, AuditVerdict};
+use quorate_domain::keys::Key;
+use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 const BATCH_ROWS: i64 = 2000;
@@ -120,6 +121,22 @@ impl Tx {
     pub async fn insert_audit(&mut self, new: &NewAuditEntry) -> Result<i64> {
         let previous_hash = self.backfill_and_get_head_hash(new.at).await?;
         Ok(self.append_audit(new, &previous_hash).await?.seq)
+    }
+
+    /// Records what entry `seq` is about. Without a key, that is the cluster of the entry's operation or snapshot, or the
+    /// cluster whose name begins its object.
+    pub async fn set_audit_subject(&mut self, seq: i64, key: Option<(ClusterId, Key)>) -> Result<()> {
+        let (cluster, key) = key.map(|(cluster, key)| (cluster.to_string(), key.0)).unzip();
+        let query = sqlx::query(
+            "INSERT OR REPLACE INTO audit_subjects (seq, cluster, key_name)
+             SELECT seq, cluster, ?3 FROM (SELECT seq, COALESCE(?2,
+                 (SELECT cluster FROM operations WHERE audit.action LIKE 'operation.%' AND id = substr(audit.detail, 1, 19)),
+                 (SELECT COALESCE(cluster, of_cluster) FROM snapshots
+                  WHERE vault IN (SELECT id FROM vaults) AND name = audit.object),
+                 (SELECT id FROM clusters WHERE name = rtrim(substr(audit.object, 1, instr(audit.object || ' ', ' ') - 1), ':'))
+             ) AS cluster FROM audit WHERE seq = ?1) WHERE cluster IS NOT NULL",
+        );
+        self.execute(query.bind(seq).bind(cluster).bind(key), WRITE_ACTION).await.map(drop)
     }
 
     async fn backfill_and_get_head_hash(&mut self, now: Timestamp) -> Result<String> {

@@ -125,8 +125,12 @@ async fn hidden_cluster_appears_in_no_response() {
 
     let (_, audit_log) = fixture.get_as(Role::Operator, "/audit?limit=200").await;
     let rows = audit_log["events"].as_array().expect("events");
-    assert!(!rows.is_empty());
-    assert!(rows.iter().all(|row| row["actor"] == "token:operator (operator)" || row["actor"] == "operator"));
+    let others = json!(Vec::from_iter(rows.iter().filter(|row| !row["actor"].expect_str().contains("operator"))));
+    let others = others.to_string();
+    assert!(
+        others.contains("host.add") && !others.contains("orders") && !others.contains(&fixture.cluster),
+        "{others}"
+    );
 
     let hashes = [&audit_log["head"], &rows[0]["hash"]].map(|hashes| hashes.as_str().unwrap_or_default());
     assert_eq!(hashes, ["", ""], "a hash could confirm a guessed record");
@@ -134,11 +138,10 @@ async fn hidden_cluster_appears_in_no_response() {
     assert!(!denials.is_empty());
     assert!(!json!(denials).to_string().contains("orders"), "a denial leaks the name: {denials:?}");
     let (_, results) = fixture.get_as(Role::Operator, "/audit?text=orders&action=cluster.").await;
-    assert_eq!(results["events"], json!([]), "filters must not match other users' rows");
+    assert_eq!(results["events"], json!([]), "filters must not match the hidden cluster's rows");
     let file = fixture.request(Role::Operator, Method::GET, "/audit/export").send().await.expect("file");
     let file = file.text().await.expect("text");
-    let rows: Vec<Value> = file.lines().map(|line| serde_json::from_str(line).expect("row")).collect();
-    assert!(!rows.is_empty() && rows.iter().all(|row| row["actor"].expect_str().contains("operator")));
+    assert!(file.contains("host.add") && !file.contains("orders"), "{file}");
     let (_, verdict) = fixture.get_as(Role::Operator, "/audit/verify").await;
     assert_eq!((&verdict["finding"], verdict["head"].as_str().unwrap_or_default()), (&json!("whole"), ""));
 

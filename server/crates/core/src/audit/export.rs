@@ -49,6 +49,12 @@ impl FromStr for AuditFormat {
     }
 }
 
+pub struct AuditExport {
+    /// What the reader's permissions hide; empty if the reader sees the entire log.
+    pub notice: String,
+    pub parts: FileParts,
+}
+
 #[quorate_macros::boxed_futures]
 impl Audit {
     /// Starts an export of the records that match `filter`. Chunks are generated as the stream is read.
@@ -57,19 +63,26 @@ impl Audit {
         permit: &Permit<act::ViewAudit>,
         filter: &AuditFilter,
         format: AuditFormat,
-    ) -> Result<FileParts, CoreError> {
-        let filter_text = filter.describe();
-        let detail = if filter_text.is_empty() { "all records" } else { filter_text.as_str() };
-        let draft = AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(detail);
+    ) -> Result<AuditExport, CoreError> {
+        let (filter_text, notice) = (filter.describe(), super::notice_for(&permit.actor().rights));
+        // The filter comes last, because a long detail is truncated.
+        let detail = match (notice.as_str(), filter_text.as_str()) {
+            ("", "") => "all records".to_owned(),
+            ("", _) => filter_text.clone(),
+            (_, "") => format!("Partial export. {notice}"),
+            _ => format!("Partial export. {notice} Filter: {filter_text}"),
+        };
+        let draft = AuditDraft::by(permit.actor(), "audit.export", format.extension()).detail(&detail);
         self.record_transfer_start(&draft).await?;
         let last_seq = self.store.audit_head().await?.map_or(0, |(seq, _)| seq);
         let (store, filter, redaction) = (self.store.clone(), filter.clone(), super::redaction_for(permit.actor()));
-        Ok(self.generate_file(draft, move |sender| async move {
+        let parts = self.generate_file(draft, move |sender| async move {
             write_chunks(&store, &filter, redaction.as_ref(), last_seq, format, &sender).await.map_err(|error| {
                 tracing::warn!(error = chain(&error), "audit log export failed");
                 io::Error::other("cannot read the rest of the audit log")
             })
-        }))
+        });
+        Ok(AuditExport { notice, parts })
     }
 }
 

@@ -9,16 +9,46 @@ use sha2::{Digest, Sha256};
 /// The maximum length of a list of key names. The list shares a 400-character field with other text.
 const MAX_KEY_LIST_CHARS: usize = 280;
 
+/// The object of an audit record. If it has a key name, the reader's key rules decide whether the record is shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditObject {
+    pub(super) text: String,
+    pub(super) key: Option<(ClusterId, Key)>,
+}
+
+impl AuditObject {
+    /// Drops the key, so the text fits only an action that is not declared as free of key names.
+    pub(crate) fn into_undeclared_text(self) -> String {
+        self.text
+    }
+}
+
+impl<T: AsRef<str> + ?Sized> From<&T> for AuditObject {
+    fn from(text: &T) -> Self {
+        Self { text: text.as_ref().to_owned(), key: None }
+    }
+}
+
+impl From<&Self> for AuditObject {
+    fn from(object: &Self) -> Self {
+        object.clone()
+    }
+}
+
 #[quorate_macros::boxed_futures]
 impl Audit {
     /// Formats a cluster and key as `prod /app/mode`, or as `prod` if the key is empty (all keys).
-    pub(crate) async fn format_key_object(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
-        let cluster_name = self.format_cluster_object(cluster).await?;
-        Ok(if key.is_empty() {
-            cluster_name
-        } else {
-            format!("{cluster_name} {}", self.format_key_name(cluster, key).await?)
-        })
+    pub(crate) async fn format_key_object(&self, cluster: &ClusterId, key: &Key) -> Result<AuditObject, CoreError> {
+        let (name, hashed) = (self.format_cluster_object(cluster).await?, self.should_hash_keys(cluster).await?);
+        let text = if key.is_empty() { name } else { format!("{name} {}", format_key(key, hashed)) };
+        // A hashed name is stored nowhere, so its record counts as one about all keys.
+        let key = if hashed { Key::default() } else { key.clone() };
+        Ok(AuditObject { text, key: self.source_cluster(cluster).map(|cluster| (cluster, key)) })
+    }
+
+    /// `id`, or the cluster of the snapshot that was opened as `id`.
+    fn source_cluster(&self, id: &ClusterId) -> Option<ClusterId> {
+        self.opened.source(id).map_or_else(|| Some(id.clone()), |(_, cluster)| cluster)
     }
 
     /// Returns the name of a cluster or opened snapshot, or the ID if the cluster is unknown.
@@ -44,9 +74,7 @@ impl Audit {
 
     /// Whether audit records show key hashes instead of key names. An opened snapshot uses the setting of its cluster.
     async fn should_hash_keys(&self, id: &ClusterId) -> Result<bool, CoreError> {
-        let Some(cluster) = self.opened.source(id).map_or_else(|| Some(id.clone()), |(_, cluster)| cluster) else {
-            return Ok(false);
-        };
+        let Some(cluster) = self.source_cluster(id) else { return Ok(false) };
         Ok(self.store.key_settings(&cluster).await?.unwrap_or_default().hash_in_audit)
     }
 
@@ -55,7 +83,10 @@ impl Audit {
         let (cluster, object) = match scope {
             Scope::Global => return String::new(),
             Scope::Cluster(cluster) => (cluster, self.format_cluster_object(cluster).await),
-            Scope::Keys(cluster, key) => (cluster, self.format_key_object(cluster, &Key(key.clone())).await),
+            Scope::Keys(cluster, key) => (
+                cluster,
+                self.format_key_object(cluster, &Key(key.clone())).await.map(AuditObject::into_undeclared_text),
+            ),
         };
         object.unwrap_or_else(|_| cluster.to_string())
     }

@@ -5,7 +5,7 @@
 
 use super::rules::may_access_key;
 use crate::actor::Actor;
-use crate::audit::AuditDraft;
+use crate::audit::{AuditDraft, AuditObject};
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
@@ -56,14 +56,14 @@ impl Keys {
             Some(OperationKind::UndoChanges) => "key.undo_changes",
             _ => "key.import",
         };
-        let (mut object, mut detail) = (plan.cluster_name.clone(), id.to_string());
+        let (mut object, mut detail) = (AuditObject::from(&plan.cluster_name), id.to_string());
         for (number, location) in locations.iter().enumerate() {
             let prefix =
                 if action == "key.import" { prefix_for_audit_log(&location.prefix) } else { location.prefix.clone() };
             let audited_name = self.audit.format_key_object(&location.cluster, &prefix).await?;
             match number {
                 0 => object = audited_name,
-                _ => detail = format!("{detail}, from {audited_name}"),
+                _ => detail = format!("{detail}, from {}", audited_name.into_undeclared_text()),
             }
         }
         Ok(Some(start_draft.with_same_actor(action, &object).detail(&detail)))

@@ -198,7 +198,7 @@ impl Keys {
     ) -> Result<(), CoreError> {
         if !may_access_key(actor, Action::ReadValues, cluster, key.as_bytes()) {
             let message = "Renaming a key requires permission to read its value";
-            let object = self.audit.format_key_object(cluster, key).await?;
+            let object = self.audit.format_key_object(cluster, key).await?.into_undeclared_text();
             self.audit.record_denial(actor, "key.move", &object, message).await;
             return Err(Problem::new(ProblemKind::Forbidden, message).into());
         }

@@ -6,6 +6,7 @@ use super::{READ_ACTION, event_from_row};
 use crate::database::cells::RowExt;
 use crate::database::tx::RowReader;
 use crate::{Result, Store};
+use quorate_domain::Rights;
 use quorate_domain::audit::{AuditEvent, AuditFilter};
 use statement::{Order, Statement};
 use tokio::sync::Mutex;
@@ -16,16 +17,13 @@ const ENTRIES_PER_QUERY: i64 = 20_000;
 /// Long searches take turns, so that together they occupy one reader connection and one core.
 static LONG_SEARCH: Mutex<()> = Mutex::const_new(());
 
-/// The parts of the audit log that a reader may not see: other users' entries, and the object and detail of some
-/// actions. Hashes are hidden too, because they could confirm a guess of the hidden content.
+/// A reader with key rules or hidden clusters. [`quorate_domain::audit::Content`] and an entry's subject decide what
+/// the reader sees. Hashes are hidden too, because they could confirm a guess of the hidden content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRedaction {
-    /// Restricts the log to the entries of this user and the user's tokens, since the account was created. `None` shows
-    /// all entries.
-    pub only_user: Option<String>,
-    /// The actions to redact, as names or as prefixes such as `key.*`.
-    pub actions: Vec<String>,
-    pub detail: String,
+    /// The entries of this user and the user's tokens are listed even if their cluster is unknown or hidden.
+    pub user: String,
+    pub rights: Rights,
 }
 
 #[quorate_macros::boxed_futures]

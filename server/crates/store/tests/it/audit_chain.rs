@@ -1,8 +1,9 @@
 //! The audit log's hash chain, tested against direct modification of the database file.
 
 use crate::support::{Fixture, audit, database_at_schema, migrated_store, open};
-use quorate_domain::Timestamp;
 use quorate_domain::audit::{AuditFilter, AuditFinding, AuditOutcome};
+use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, Timestamp};
 use quorate_store::{AuditCursor, AuditRedaction, NewAuditEntry, Store};
 use sqlx::{Connection, SqliteConnection};
 
@@ -216,17 +217,45 @@ async fn audit_search_applies_all_filters_and_redaction() {
     assert_eq!(page.iter().map(|row| row.seq).collect::<Vec<_>>(), [3]);
 
     // A search does not match redacted content.
-    let redaction = AuditRedaction { only_user: None, actions: vec!["key.*".into()], detail: "hidden".into() };
+    let rule = KeyRule { prefix: Key::raw("/app/"), ..KeyRule::default() };
+    let rights = Rights { key_rules: vec![rule], ..Rights::from_role(Role::Operator) };
+    let redaction = AuditRedaction { user: "otto".into(), rights };
     assert_eq!(
         matching_seqs(&AuditFilter { object: "/secret".into(), ..no_filter.clone() }, Some(&redaction)).await,
         [0; 0]
     );
     assert_eq!(matching_seqs(&text("secret"), Some(&redaction)).await, [0; 0]);
-    assert_eq!(matching_seqs(&text("50% otto"), Some(&redaction)).await, [4]);
+    assert_eq!(matching_seqs(&text("50%"), Some(&redaction)).await, [1, 2]);
     let entries = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
-    assert_eq!((entries[1].object.as_str(), entries[1].detail.as_str()), ("", "hidden"));
-    assert_eq!(entries[0].object, "/b", "other actions are not redacted");
+    let objects = Vec::from_iter(entries.iter().map(|entry| entry.object.as_str()));
+    assert_eq!(objects, ["", "", "lab2", "lab1"], "an undeclared action is redacted too");
+    assert!(entries[1].detail.starts_with("Redacted"));
     assert!(entries.iter().all(|row| row.hash.is_empty()), "a hash would confirm guessed content");
+}
+
+#[tokio::test]
+async fn stored_entries_belong_to_a_cluster_only_since_it_has_had_their_name() {
+    let rows = "
+        INSERT INTO clusters VALUES ('c-aaaa', 'shop', 'http', 'direct', '3.5.16', 'token', '1', 10, 1, NULL),
+            ('c-bbbb', 'pay', 'http', 'direct', '3.5.16', 'token', '1', 10, 1, NULL);
+        INSERT INTO audit VALUES (1, 20, 'anna', '', 'key.put', 'shop /of/another/cluster', 'ok', ''),
+            (2, 20, 'anna', '', 'cluster.rename', 'shop', 'ok', 'from store'),
+            (3, 5, 'anna', '', 'key.put', 'pay /of/a/removed/cluster', 'ok', ''),
+            (4, 20, 'anna', '', 'key.put', 'shop /a', 'ok', ''),
+            (5, 20, 'anna', '', 'key.put', 'pay /b', 'ok', ''),
+            (6, 20, 'anna', '', 'host.add', 'db1', 'ok', '');";
+    let (_dir, store) = migrated_store(3, rows).await;
+    let objects = async |rights| {
+        let redaction = AuditRedaction { user: "otto".into(), rights };
+        let entries = store.audit_entries_after(&AuditFilter::default(), Some(&redaction), (0, 6), 10).await.unwrap();
+        Vec::from_iter(entries.into_iter().map(|entry| entry.object))
+    };
+
+    let (pay, operator) = ("c-bbbb".parse().unwrap(), Rights::from_role(Role::Operator));
+    let hidden = RoleAssignment { cluster: pay, role: ClusterRole::None };
+    let rule = KeyRule { cluster: Some(hidden.cluster.clone()), prefix: Key::raw("/app/"), ..KeyRule::default() };
+    assert_eq!(objects(Rights { clusters: vec![hidden], ..operator.clone() }).await, ["shop", "shop /a", "db1"]);
+    assert_eq!(objects(Rights { key_rules: vec![rule], ..operator }).await, ["", "shop", "", "shop /a", "", "db1"]);
 }
 
 #[tokio::test]

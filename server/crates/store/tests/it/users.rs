@@ -4,7 +4,7 @@ use crate::support;
 use crate::support::{Fixture, assert_conflict, assert_not_found, audit, cluster_id, open, user};
 use quorate_domain::audit::AuditFilter;
 use quorate_domain::auth::users::UserState;
-use quorate_domain::{Role, Timestamp, TokenId};
+use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, Timestamp, TokenId};
 use quorate_store::{AuditRedaction, CodePurpose, NewAuditEntry, OneTimeCodeRow, SessionRow, TokenRow};
 
 #[tokio::test]
@@ -177,7 +177,9 @@ async fn users_own_audit_entries_include_actions_of_their_tokens() {
         tx.insert_audit(&audit(actor, "noun.verb")).await.unwrap();
     }
     tx.commit().await.unwrap();
-    let redaction = AuditRedaction { only_user: Some("anna".into()), actions: vec![], detail: String::new() };
+    let hidden = RoleAssignment { cluster: cluster_id("demo"), role: ClusterRole::None };
+    let rights = Rights { clusters: vec![hidden], ..Rights::from_role(Role::Admin) };
+    let redaction = AuditRedaction { user: "anna".into(), rights };
     let no_filter = AuditFilter::default();
     let rows = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
     assert_eq!(rows.iter().map(|e| e.actor.as_str()).collect::<Vec<_>>(), ["token:ci (anna)", "anna"]);

@@ -5,7 +5,7 @@
 
 use super::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision};
 use crate::actor::Actor;
-use crate::audit::AuditDraft;
+use crate::audit::{AuditDraft, AuditObject};
 use crate::error::{CoreError, chain};
 use crate::keys::Keys;
 use crate::keys::client::{ELECTION_WAIT, etcd_error_to_problem};
@@ -171,7 +171,7 @@ impl Keys {
     async fn store_undo_and_audit_intent(
         &self,
         edit: &Edit,
-        object: &str,
+        object: &AuditObject,
     ) -> Result<(Option<KeyUndoId>, KeyWriteId), CoreError> {
         let hours = self.load_key_settings(&edit.cluster).await?.undo_hours;
         let now = self.clock.now();
@@ -319,7 +319,7 @@ impl Keys {
 }
 
 impl Edit {
-    fn audit_draft(&self, object: &str, outcome: AuditOutcome, summary: &str) -> AuditDraft {
+    fn audit_draft(&self, object: &AuditObject, outcome: AuditOutcome, summary: &str) -> AuditDraft {
         let detail = match self.detail.as_str() {
             "" => summary.to_owned(),
             // The extra detail comes last, because long audit records are truncated at the end.

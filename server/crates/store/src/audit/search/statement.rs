@@ -3,7 +3,9 @@
 
 use super::AuditRedaction;
 use crate::database::tx::Query;
-use quorate_domain::audit::{AuditFilter, AuditOutcome};
+use quorate_domain::audit::{AuditFilter, AuditOutcome, Content};
+use quorate_domain::{Action, ClusterId, ClusterVisibility, Rights};
+use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 
 /// SQLite limits the depth of an expression, so further words share one slower condition.
@@ -12,6 +14,9 @@ const MAX_SEPARATE_WORDS: usize = 8;
 const MAX_PATTERN_CHARS: usize = 10_000;
 /// The range of sequence numbers, and the limit.
 const FIXED_PARAMETERS: usize = 3;
+const REDACTED: &str = "Redacted: your key rules restrict which keys you can see";
+/// The actions whose entries name no cluster but that of their subject.
+const ONE_CLUSTER: [Content; 3] = [Content::Cluster, Content::Key, Content::ClusterKeys];
 
 #[derive(Clone, Copy)]
 pub(super) enum Order {
@@ -31,17 +36,17 @@ impl Statement {
         let visible = statement.visible_columns(redaction);
 
         let mut conditions = vec!["seq BETWEEN ?1 AND ?2".to_owned()];
-        conditions
-            .extend(redaction.and_then(|redaction| redaction.only_user.as_deref()).map(|user| statement.is_by(user)));
+        conditions.extend(redaction.and_then(|redaction| statement.is_listed(redaction)));
         conditions.extend(statement.field_conditions(filter));
         conditions.extend(statement.word_conditions(&filter.text));
 
+        let tables = if redaction.is_some() { "audit LEFT JOIN audit_subjects USING (seq)" } else { "audit" };
         let direction = match order {
             Order::NewestFirst => "DESC",
             Order::OldestFirst => "ASC",
         };
         statement.sql = format!(
-            "SELECT * FROM (SELECT seq, at, actor, source, action, outcome, {visible} FROM audit)
+            "SELECT * FROM (SELECT seq, at, actor, source, action, outcome, {visible} FROM {tables})
              WHERE {} ORDER BY seq {direction} LIMIT ?3",
             conditions.join(" AND ")
         );
@@ -59,21 +64,47 @@ impl Statement {
         format!("?{}", FIXED_PARAMETERS + self.values.len())
     }
 
+    /// Returns a subquery for the items of a JSON array.
+    fn bind_list(&mut self, items: &Value) -> String {
+        format!("(SELECT value FROM json_each({}))", self.bind(items.to_string()))
+    }
+
+    fn has_content(&mut self, contents: &[Content]) -> String {
+        let actions: Value = contents.iter().flat_map(|content| content.actions()).collect();
+        format!("action IN {}", self.bind_list(&actions))
+    }
+
     fn visible_columns(&mut self, redaction: Option<&AuditRedaction>) -> String {
-        let Some(redaction) = redaction else { return "object, detail, hash".into() };
-        let (mut prefixes, mut names) = (String::new(), Vec::new());
-        for action in &redaction.actions {
-            match action.strip_suffix('*') {
-                Some(prefix) => {
-                    let (low, high) = (self.bind(prefix), self.bind(format!("{prefix}{}", char::MAX)));
-                    prefixes += &format!("action BETWEEN {low} AND {high} OR ");
-                }
-                None => names.push(self.bind(action)),
-            }
+        let Some(AuditRedaction { rights, .. }) = redaction else { return "object, detail, hash".into() };
+        if !rights.has_key_rules() {
+            return "object, detail, '' AS hash, cluster".into();
         }
 
-        let (hidden, detail) = (format!("{prefixes}action IN ({})", names.join(", ")), self.bind(&redaction.detail));
-        format!("iif({hidden}, '', object) AS object, iif({hidden}, {detail}, detail) AS detail, '' AS hash")
+        let has_no_key = self.has_content(&[Content::Console, Content::AnyCluster, Content::Cluster]);
+        let (has_one_cluster, has_one_key) = (self.has_content(&ONE_CLUSTER), self.has_content(&[Content::Key]));
+        let prefixes = self.bind(visible_prefixes(rights).to_string());
+        // Only an empty prefix matches an entry that can name any key of its cluster.
+        let is_visible = format!(
+            "(key_name IS NULL AND {has_no_key}) OR (cluster IS NOT NULL AND {has_one_cluster} AND EXISTS (
+                 SELECT 1 FROM json_each(COALESCE({prefixes} -> ('$.\"' || cluster || '\"'), {prefixes} -> 'other'))
+                 WHERE value = substr(iif({has_one_key}, lower(hex(key_name)), ''), 1, length(value))))"
+        );
+        let redacted = self.bind(REDACTED);
+        format!(
+            "iif({is_visible}, object, '') AS object, iif({is_visible}, detail, {redacted}) AS detail, '' AS hash, cluster"
+        )
+    }
+
+    /// `None` if the reader sees every cluster.
+    fn is_listed(&mut self, redaction: &AuditRedaction) -> Option<String> {
+        let in_visible_cluster = match redaction.rights.visible_clusters() {
+            visibility if visibility.is_all() => return None,
+            ClusterVisibility::AllExcept(hidden) => format!("cluster NOT IN {}", self.bind_list(&json!(hidden))),
+            ClusterVisibility::Only(visible) => format!("cluster IN {}", self.bind_list(&json!(visible))),
+        };
+        let (has_no_cluster, has_one_cluster) = (self.has_content(&[Content::Console]), self.has_content(&ONE_CLUSTER));
+        let is_own = self.is_by(&redaction.user);
+        Some(format!("({has_no_cluster} OR ({has_one_cluster} AND {in_visible_cluster}) OR ({is_own}))"))
     }
 
     /// `core` writes a token of anna as `token:ci (anna)`, and user names have no brackets or spaces. Entries from before
@@ -112,12 +143,24 @@ impl Statement {
             conditions.push(any_matches(&columns_for(&[word]), &self.bind(substring_pattern(word))));
         }
         if !rest.is_empty() {
-            let patterns: serde_json::Value = rest.iter().copied().map(substring_pattern).collect();
+            let patterns: Value = rest.iter().copied().map(substring_pattern).collect();
             let (patterns, matches) = (self.bind(patterns.to_string()), any_matches(&columns_for(rest), "word.value"));
             conditions.push(format!("NOT EXISTS (SELECT 1 FROM json_each({patterns}) AS word WHERE NOT {matches})"));
         }
         conditions
     }
+}
+
+/// The prefixes whose key names are visible, in hex, by cluster. `other` stands for the clusters that no rule or role names.
+fn visible_prefixes(rights: &Rights) -> Value {
+    let in_cluster = |cluster: &ClusterId| -> Value {
+        let prefixes = rights.prefixes(Action::ViewKeys, cluster).unwrap_or_else(|| vec![Default::default()]);
+        prefixes.iter().map(|prefix| hex::encode(prefix.as_bytes())).collect()
+    };
+    let with_rule = rights.key_rules.iter().filter_map(|rule| rule.cluster.as_ref());
+    let named = with_rule.chain(rights.clusters.iter().map(|assignment| &assignment.cluster));
+    let other = ("other".to_owned(), in_cluster(&ClusterId::from_random([0; 10])));
+    named.map(|cluster| (cluster.to_string(), in_cluster(cluster))).chain([other]).collect()
 }
 
 /// The columns that can contain one of `words`.
