@@ -21,7 +21,7 @@ pub(crate) mod operations;
 mod task;
 
 pub(crate) use denied::{denied, denied_page, page_link};
-pub(crate) use download::{check_download_links, start_download};
+pub(crate) use download::{check_download_links, start_download, start_download_with_notice};
 pub(crate) use keyed::keyed;
 pub(crate) use load::load;
 pub(crate) use task::RequestTask;

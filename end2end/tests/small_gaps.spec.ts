@@ -53,16 +53,26 @@ test("a cluster is renamed in all open pages, but not during an operation", asyn
   }
 });
 
-test("Esc closes the export dialog at once after a download", async ({ page, console: server, cluster }) => {
+test("the export dialog says what the file lacks, and Esc closes it at once", async ({ page, console: server, cluster, expectedTrouble }) => {
+  expectedTrouble.push(...refusal(422, "/export"));
+  const [value, key] = [`/clusters/${cluster.id}/keys/value`, "/registry/secrets/a"];
+  const { revision } = await server.api.call("PUT", value, { key, seen: "0", value: "x" });
   await logIn(page, server.logins.admin);
   await open(page, `/clusters/${cluster.id}/keys`);
   await page.getByRole("button", { name: "More", exact: true }).click();
   await page.getByRole("menuitem", { name: "Export…", exact: true }).click();
   const dialog = page.getByRole("dialog", { name: "Export keys" });
-  await dialog.getByLabel("Prefix (empty for all keys)").fill("/a/");
+  await dialog.getByLabel("Prefix (empty for all keys)").fill("/regsitry/");
+  await dialog.getByText("Download", { exact: true }).click();
+  await expect(dialog).toContainText("no key starts with /regsitry/");
+
+  await dialog.getByLabel("Prefix (empty for all keys)").fill("/registry/");
   await Promise.all([page.waitForEvent("download"), dialog.getByText("Download", { exact: true }).click()]);
+  await expect(dialog).toContainText("The file lacks 1 masked key.");
+  await shots(page, "export-notice");
   await page.keyboard.press("Escape");
   await expect(dialog).toBeHidden();
+  await server.api.call("DELETE", `${value}?key=${key}&seen=${revision}`);
 });
 
 test("Add members plans for the host in the current address", async ({ page, console: server, cluster, expectedTrouble }) => {

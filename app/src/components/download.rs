@@ -9,6 +9,7 @@ use crate::rpc::{decode_response, network_error};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
+use quorate_domain::keys::NOTICE_HEADER;
 use quorate_domain::{Problem, ProblemKind};
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
@@ -18,7 +19,13 @@ const LINK_SELECTOR: &str = "a[download][href^='/transfers/']";
 
 /// Downloads `path`, or reports the reason in `task`. The route must answer `HEAD` without producing the file.
 pub(crate) fn start_download(task: RequestTask, path: String) {
-    task.run(move || download(path));
+    task.run(move || async move { download(path).await.map(drop) });
+}
+
+/// Like [`start_download`], and sets `notice` to what the file lacks.
+pub(crate) fn start_download_with_notice(task: RequestTask, path: String, notice: RwSignal<Option<String>>) {
+    notice.set(None);
+    task.run(move || async move { download(path).await.map(|text| _ = notice.try_set(text)) });
 }
 
 /// Handles the download links of all pages, and returns the dialog that reports a failure.
@@ -52,23 +59,23 @@ fn clicked_path(event: &ev::MouseEvent) -> Option<String> {
     target.closest(LINK_SELECTOR).ok()??.get_attribute("href")
 }
 
-async fn download(path: String) -> Result<(), AppError> {
-    check(&path).await?;
+async fn download(path: String) -> Result<Option<String>, AppError> {
+    let notice = check(&path).await?;
     // The link is not in the document, so its click does not reach the window's listener.
     if let Ok(link) = document().create_element("a") {
         let _ = link.set_attribute("href", &path).and(link.set_attribute("download", ""));
         link.unchecked_into::<HtmlElement>().click();
     }
-    Ok(())
+    Ok(notice)
 }
 
-async fn check(path: &str) -> Result<(), AppError> {
+async fn check(path: &str) -> Result<Option<String>, AppError> {
     let head = fetch("HEAD", path).await.map_err(|_| network_error())?;
     if head.redirected() {
         return Err(AppError(Problem::new(ProblemKind::Unauthenticated, "Your session has ended")));
     }
     if head.ok() {
-        return Ok(());
+        return Ok(head.headers().get(NOTICE_HEADER).unwrap_or_default());
     }
     // A `GET` would wait for the budget again, and could then produce the file.
     if head.status() == ProblemKind::Throttled.status() {
@@ -77,7 +84,7 @@ async fn check(path: &str) -> Result<(), AppError> {
     }
     match refusal(path).await.map_err(|_| network_error())? {
         Some(text) => decode_response(false, &text),
-        None => Ok(()),
+        None => Ok(None),
     }
 }
 

@@ -3,7 +3,7 @@
 //! An error before the first byte is returned as a problem response. A later error aborts the transfer, so that a
 //! partial file is never mistaken for a complete file.
 
-use crate::api::caller::{Id, Ids, Params};
+use crate::api::caller::{Id, Ids, Params, notice_header};
 use crate::api::keys::files::ExportParams;
 use crate::api::problem::ApiProblem;
 use crate::session::SessionActor;
@@ -156,8 +156,8 @@ pub async fn export(
     if method == Method::HEAD {
         let scope = Scope::Keys(id, query.prefix.0.clone());
         let permit = state.console.auth.permit::<act::ReadValues>(&actor, scope).await?;
-        state.console.keys.check_export(&permit, &query).await?;
-        return Ok(StatusCode::OK.into_response());
+        let notice = state.console.keys.check_export(&permit, &query).await?;
+        return Ok((notice_header(notice), ()).into_response());
     }
     export_response(&state, &actor, id, &query).await
 }
@@ -179,7 +179,7 @@ pub async fn export_response(
         (KEY_COUNT_HEADER, export.keys.to_string()),
         (OMITTED_KEY_COUNT_HEADER, export.omitted.to_string()),
     ];
-    Ok((headers, Body::from_stream(export.parts)).into_response())
+    Ok((headers, notice_header(export.notice), Body::from_stream(export.parts)).into_response())
 }
 
 /// Downloads a stored key export for a browser session.

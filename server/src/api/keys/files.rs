@@ -38,15 +38,19 @@ pub struct ExportParams {
     pub revision: Option<JsonU64>,
     /// `true` includes masked keys, which is recorded in the audit log, and `false` omits them. Required if there are any.
     pub reveal: Option<bool>,
+    /// Return an empty file instead of an error if no key has the prefix.
+    #[serde(default)]
+    #[param(required = false)]
+    pub allow_empty: bool,
 }
 
 impl ExportParams {
     /// Validates `prefix` and `format`.
     pub fn into_export_query(self) -> Result<ExportQuery, Problem> {
-        let Self { prefix, format, revision, reveal } = self;
+        let Self { prefix, format, revision, reveal, allow_empty } = self;
         let format = format.as_deref().unwrap_or("ndjson").parse::<FileFormat>();
         let format = format.map_err(|error| Problem::field("format", error.to_string()))?;
-        Ok(ExportQuery { prefix: parse_key("prefix", &prefix)?, exact: false, revision, format, reveal })
+        Ok(ExportQuery { prefix: parse_key("prefix", &prefix)?, exact: false, revision, format, reveal, allow_empty })
     }
 }
 
@@ -54,11 +58,12 @@ impl ExportParams {
 ///
 /// Streams the keys and values under a prefix at a single revision. `Quorate-Revision` is that revision, `Quorate-Keys`
 /// is the number of exported keys, and `Quorate-Left-Out` is the number of keys omitted because their values are
-/// masked.
+/// masked. If the file lacks keys, `Quorate-Notice` says which.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/export", tag = "keys",
     params(("id" = ClusterId, Path), ExportParams),
     responses((status = 200, body = [u8], content_type = "application/x-ndjson",
-        headers(("Quorate-Revision" = String), ("Quorate-Keys" = String), ("Quorate-Left-Out" = String)))))]
+        headers(("Quorate-Revision" = String), ("Quorate-Keys" = String), ("Quorate-Left-Out" = String),
+            ("Quorate-Notice" = String)))))]
 pub async fn export_keys(
     State(state): State<AppState>,
     caller: Caller,

@@ -1,12 +1,12 @@
 //! The dialog that exports keys.
 //!
-//! The dialog states beforehand which keys are excluded. The file is streamed from `/transfers` and never passes
-//! through this page.
+//! The dialog reports which keys the file lacks. The file is streamed from `/transfers` and never passes through this
+//! page.
 
-use crate::components::display::ProblemBox;
+use crate::components::display::{ProblemBox, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, close_dialog_button};
 use crate::components::layout::Dialog;
-use crate::components::{RequestTask, start_download};
+use crate::components::{RequestTask, start_download_with_notice};
 use crate::data::{BoxedView, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::input::{KEY_HINT, parse_prefix, parse_revision};
@@ -43,7 +43,7 @@ fn format_description(format: &str) -> &'static str {
 fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let prefix = RwSignal::new(untrack(move || browser.current_folder()).to_string());
     let (format, revision) = (RwSignal::new("ndjson".to_owned()), RwSignal::new(String::new()));
-    let reveal = RwSignal::new(false);
+    let (reveal, notice) = (RwSignal::new(false), RwSignal::new(None::<String>));
     let parsed_prefix = memo(move || {
         let parsed_prefix = parse_prefix("prefix", &prefix.read());
         let checked =
@@ -61,7 +61,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let is_invalid = memo(move || link.with(Option::is_none));
     let download = Callback::new(move |()| {
         if let Some(link) = link.get_untracked() {
-            start_download(task, link);
+            start_download_with_notice(task, link, notice);
         }
     });
     let description = move || format_description(&format.read());
@@ -89,6 +89,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             />
             <CheckBox label="Include masked keys" name="export_reveal" value=reveal/>
             <p class="muted" role="status">{move || masked_keys_message(reveal.get())}</p>
+            <div role="status">{move || notice.get().map(|text| text_note(Tone::Risk, text))}</div>
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
                 <Button label="Download" variant=ButtonVariant::Primary busy=task.busy disabled=is_invalid on_press=download/>

@@ -10,7 +10,7 @@ use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::Key;
+use quorate_domain::keys::{Key, KeySettings};
 use quorate_domain::{Action, ClusterId, Problem, Scope, plural};
 use quorate_etcd::{Range, RangeEnd, RangeReply};
 use quorate_keys::files::{EtcdctlHeader, ExportError, FileFormat, KeyFileWriter, KeyRecord};
@@ -32,6 +32,8 @@ pub struct ExportQuery {
     pub format: FileFormat,
     /// Whether to include masked keys, which is recorded in the audit log. Required if the export has any.
     pub reveal: Option<bool>,
+    /// Whether a prefix without keys gives an empty file instead of an error.
+    pub allow_empty: bool,
 }
 
 pub struct Export {
@@ -41,36 +43,46 @@ pub struct Export {
     pub keys: JsonU64,
     /// The number of keys that were omitted because their values are masked.
     pub omitted: JsonU64,
+    /// What the file lacks; empty if it has every key under the prefix.
+    pub notice: String,
     pub parts: FileParts,
+}
+
+/// The keys of an export, counted at the revision of its first page.
+struct Selection {
+    reader: RangeReader,
+    first_page: RangeReply,
+    /// The masks that ranges cannot express, and that each page needs.
+    masks: Option<KeySettings>,
+    keys: u64,
+    omitted: u64,
+    has_masked_values: bool,
+    notice: String,
 }
 
 #[quorate_macros::boxed_futures]
 impl Keys {
-    /// Fails if an export could not start. Reads no value, so it is not audited.
-    pub async fn check_export(&self, permit: &Permit<act::ReadValues>, query: &ExportQuery) -> Result<(), CoreError> {
-        let cluster = permitted_cluster(permit, &query.prefix)?;
-        let readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
-        let ranges = readable.ranges_under(query.prefix.as_bytes());
-        self.count_keys(cluster, &ranges, query.revision.unwrap_or_default().0).await.map(drop)
-    }
-
-    /// Starts exporting the keys under the permit's prefix. Further pages are read as the stream is consumed. Fails
-    /// with `Conflict` for a compacted revision.
-    pub async fn export_keys(
+    /// Fails if an export could not start, and otherwise returns its notice. Returns no value, so it is not audited.
+    pub async fn check_export(
         &self,
         permit: &Permit<act::ReadValues>,
         query: &ExportQuery,
-    ) -> Result<Export, CoreError> {
+    ) -> Result<String, CoreError> {
+        Ok(self.select_keys(permit, query).await?.notice)
+    }
+
+    async fn select_keys(&self, permit: &Permit<act::ReadValues>, query: &ExportQuery) -> Result<Selection, CoreError> {
         let cluster = permitted_cluster(permit, &query.prefix)?;
         let settings = self.load_key_settings(cluster).await?;
         let mut readable = self.permitted_keys(permit.actor(), cluster, Action::ReadValues).await?;
+        let prefix = query.prefix.as_bytes();
+        let is_restricted = readable.ranges_under(prefix) != VisibleKeys::all().ranges_under(prefix);
         if query.exact {
             readable = readable.intersect(&VisibleKeys::from_ranges([(query.prefix.0.clone(), RangeEnd::Single)]));
         }
         let unmasked = readable.intersect(&VisibleKeys::from_ranges(ranges_outside(&settings.masked)));
         let reveal = query.reveal == Some(true);
         let exported = if reveal { &readable } else { &unmasked };
-        let prefix = query.prefix.as_bytes();
         let ranges = exported.ranges_under(prefix);
         let mut reader = RangeReader::new(ranges.clone(), query.revision.map(|revision| revision.0), false);
         let first_page =
@@ -78,7 +90,7 @@ impl Keys {
         reader.advance(&first_page);
         let revision = reader.revision();
         let hides_secrets = !reveal && settings.masks_secrets();
-        let is_hidden = move |key: &[u8]| hides_secrets && settings.masks(key);
+        let is_hidden = |key: &[u8]| hides_secrets && settings.masks(key);
         let hidden = if reader.is_done() || !hides_secrets {
             first_page.pairs.iter().filter(|pair| is_hidden(&pair.key)).count() as u64
         } else {
@@ -88,11 +100,39 @@ impl Keys {
         let readable_keys = self.count_keys(cluster, &readable.ranges_under(prefix), revision).await?;
         let omitted = readable_keys.saturating_sub(keys);
         ensure_omission_was_chosen(query.reveal, omitted)?;
+        if readable_keys == 0 && !prefix.is_empty() && !query.allow_empty {
+            let which = if is_restricted { "that the console's etcd user may read " } else { "" };
+            let message =
+                format!("Nothing to export: no key {which}starts with {}. Check the prefix", query.prefix.label());
+            return Err(Problem::field("prefix", message).into());
+        }
+
+        let (has_masked_values, notice) = (reveal && exported != &unmasked, notice(omitted, is_restricted));
+        let masks = hides_secrets.then_some(settings);
+        Ok(Selection { reader, first_page, masks, keys, omitted, has_masked_values, notice })
+    }
+
+    /// Starts exporting the keys under the permit's prefix. Further pages are read as the stream is consumed. Fails
+    /// with `Conflict` for a compacted revision.
+    pub async fn export_keys(
+        &self,
+        permit: &Permit<act::ReadValues>,
+        query: &ExportQuery,
+    ) -> Result<Export, CoreError> {
+        let (cluster, prefix) = (permitted_cluster(permit, &query.prefix)?, query.prefix.as_bytes());
+        let Selection { reader, first_page, masks, keys, omitted, has_masked_values, notice } =
+            self.select_keys(permit, query).await?;
+        let is_hidden = move |key: &[u8]| masks.as_ref().is_some_and(|settings| settings.masks(key));
+        let revision = reader.revision();
         let header = self.header(cluster, query.format, revision).await?;
         let file_name = file_name(&self.audit.format_cluster_object(cluster).await?, prefix, revision, query.format);
         let draft =
             AuditDraft::by(permit.actor(), "key.export", &self.audit.format_key_object(cluster, &query.prefix).await?);
-        let masked_note = if reveal && exported != &unmasked { ", with masked values" } else { "" };
+        let masked_note = match omitted {
+            0 if has_masked_values => ", with masked values".to_owned(),
+            0 => String::new(),
+            _ => format!(", without {}", plural::pluralize(omitted, "masked key")),
+        };
         let key_count = plural::pluralize(keys, "key");
         let detail = format!("{key_count} at revision {revision}, {}{masked_note}", query.format.as_str());
         let draft = draft.detail(&detail);
@@ -103,7 +143,14 @@ impl Keys {
             let writer = KeyFileWriter::new(Vec::new(), format, header).map_err(into_io_error)?.with_total(keys);
             service.write_parts(&cluster, writer, keys, (reader, first_page), &is_hidden, &parts).await
         });
-        Ok(Export { file_name, revision: JsonU64(revision), keys: JsonU64(keys), omitted: JsonU64(omitted), parts })
+        Ok(Export {
+            file_name,
+            revision: JsonU64(revision),
+            keys: JsonU64(keys),
+            omitted: JsonU64(omitted),
+            notice,
+            parts,
+        })
     }
 
     /// Writes the `keys` keys of the reader's revision. After a compaction, it reads the latest revision instead, and
@@ -194,6 +241,12 @@ fn file_name(cluster: &str, prefix: &[u8], revision: u64, format: FileFormat) ->
         }
     }
     format!("{name}rev{revision}.{}", format.extension())
+}
+
+fn notice(masked_keys: u64, is_restricted: bool) -> String {
+    let masked = (masked_keys > 0).then(|| format!("The file lacks {}.", plural::pluralize(masked_keys, "masked key")));
+    let unreadable = is_restricted.then(|| "The file lacks the keys that the console's etcd user may not read.".into());
+    Vec::from_iter(masked.into_iter().chain(unreadable)).join(" ")
 }
 
 /// A file without its masked keys looks complete, so only a caller who asked for such a file gets it.

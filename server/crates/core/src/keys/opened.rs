@@ -307,6 +307,7 @@ impl Keys {
             // Include masked values, because permission to read a snapshot covers every secret in it. The export's
             // audit record shows that they were revealed.
             reveal: Some(true),
+            allow_empty: true,
         };
         let export = self.export_keys(from, &query).await?;
         self.store_key_file(to, &format!("{name} {}", request.prefix), ImportOptions::own_export(), export.parts).await

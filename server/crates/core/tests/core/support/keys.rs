@@ -157,5 +157,12 @@ pub fn value_query(key: &str, reveal: bool) -> ValueQuery {
 }
 
 pub fn export_query(prefix: &str, format: FileFormat) -> ExportQuery {
-    ExportQuery { prefix: Key::raw(prefix), exact: false, revision: None, format, reveal: Some(false) }
+    ExportQuery {
+        prefix: Key::raw(prefix),
+        exact: false,
+        revision: None,
+        format,
+        reveal: Some(false),
+        allow_empty: false,
+    }
 }
