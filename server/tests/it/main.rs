@@ -18,6 +18,8 @@ mod edits;
 mod fleet;
 mod history;
 mod hosts;
+#[cfg(test)]
+mod key_names;
 mod keys;
 mod lab;
 mod leftovers;

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use quorate_domain::clusters::journal::{JournalLine, MemberJournal};
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::redaction::key_data::redact_log_lines;
 use quorate_domain::{ClusterId, Problem, Timestamp};
 use quorate_etcd::LogLine;
 use quorate_operations::service;
@@ -52,7 +53,8 @@ impl Clusters {
             Some(cursor) => JournalStart::After(cursor),
             None => JournalStart::Last(lines.clamp(1, MAX_LINES)),
         };
-        Ok(join_all(selected.iter().map(|member| self.journal(member, &from))).await)
+        let hides_keys = permit.actor().rights.has_key_rules_in(&record.id);
+        Ok(join_all(selected.iter().map(|member| self.journal(member, &from, hides_keys))).await)
     }
 
     /// Sends new journal lines of the permit's cluster to a browser tab's stream. Replaces any earlier journal
@@ -64,8 +66,9 @@ impl Clusters {
     ) -> Result<(), CoreError> {
         let record = self.cluster_for_journals(permit).await?;
         let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
+        let hides_keys = permit.actor().rights.has_key_rules_in(&record.id);
         for member in record.members {
-            tokio::spawn(self.clone().follow_member_journal(record.id.clone(), member, sender.clone()));
+            tokio::spawn(self.clone().follow_member_journal(record.id.clone(), member, hides_keys, sender.clone()));
         }
         stream.attach_channel(receiver);
         Ok(())
@@ -80,12 +83,13 @@ impl Clusters {
         self,
         cluster: ClusterId,
         member: ClusterMemberRecord,
+        hides_keys: bool,
         sender: mpsc::Sender<LiveMessage>,
     ) {
         let mut from = JournalStart::Last(INITIAL_LINES);
         let mut last_problem = None;
         loop {
-            let journal = self.journal(&member, &from).await;
+            let journal = self.journal(&member, &from, hides_keys).await;
             if let Some(cursor) = &journal.cursor {
                 from = JournalStart::After(cursor.clone());
             }
@@ -115,11 +119,14 @@ impl Clusters {
         service::of(&member.layout).logs(&host, from).await.map_err(|error| error.to_string())
     }
 
-    async fn journal(&self, member: &ClusterMemberRecord, from: &JournalStart) -> MemberJournal {
-        let (entries, problem) = match self.read_journal_entries(member, from).await {
+    async fn journal(&self, member: &ClusterMemberRecord, from: &JournalStart, hides_keys: bool) -> MemberJournal {
+        let (mut entries, problem) = match self.read_journal_entries(member, from).await {
             Ok(entries) => (entries, None),
             Err(problem) => (Vec::new(), Some(problem)),
         };
+        if hides_keys {
+            hide_keys(&mut entries);
+        }
         MemberJournal {
             member: member.name.clone(),
             host: member.host.clone(),
@@ -128,6 +135,12 @@ impl Clusters {
             problem,
         }
     }
+}
+
+/// etcd logs the keys of slow and failed requests.
+fn hide_keys(entries: &mut [JournalEntry]) {
+    let lines = redact_log_lines(&Vec::from_iter(entries.iter().map(|entry| entry.message.as_str())));
+    entries.iter_mut().zip(lines).for_each(|(entry, line)| entry.message = line);
 }
 
 fn to_journal_line(entry: JournalEntry) -> JournalLine {

@@ -7,6 +7,7 @@
 use super::edit::permitted_key;
 use super::rules::may_access_key;
 use super::run_blocking;
+use super::stored_files::file_shown_to;
 use super::values::{key_not_found, masked_problem};
 use crate::error::CoreError;
 use crate::keys::Keys;
@@ -43,7 +44,7 @@ impl Keys {
         let deadline = Instant::now() + MAX_TIME_PER_CALL;
         let mut position = query.from.unwrap_or_default();
         let mut preview = PreviewBuilder::new(query.names, stored.file.keys);
-        preview.result.parsed = stored.file.parsed;
+        preview.result.parsed = file_shown_to(permit.actor(), &stored).parsed;
         while position.part < stored.parts {
             let records = self.read_key_file_part(id, position.part).await?;
             let next = FileCursor {

@@ -6,6 +6,7 @@
 
 use super::export::ensure_omission_was_chosen;
 use super::rules::may_access_key;
+use crate::actor::Actor;
 use crate::audit::{AuditDraft, FileParts, PartSender};
 use crate::error::CoreError;
 use crate::keys::Keys;
@@ -16,7 +17,7 @@ use quorate_domain::plural::pluralize;
 use quorate_domain::{Action, ClusterId, KeyFileId, Problem, ProblemKind};
 use quorate_keys::bulk;
 use quorate_keys::files::{EtcdctlHeader, FileFormat, KeyFileWriter, KeyRecord};
-use quorate_store::{StoredKeyFile, Tx};
+use quorate_store::{StoredKeyFile, Tx, UPLOADED_ORIGIN};
 use secrecy::ExposeSecret;
 use std::io;
 
@@ -51,11 +52,22 @@ impl RecordFilter {
     }
 }
 
+/// A file is often named after its keys, and the parser's warnings can quote them.
+pub(super) fn file_shown_to(actor: &Actor, stored: &StoredKeyFile) -> KeyFile {
+    let file = stored.file.clone();
+    let is_own_upload = file.actor == actor.label() && file.origin == UPLOADED_ORIGIN;
+    match is_own_upload || may_access_key(actor, Action::ViewKeys, &file.cluster, stored.prefix.as_bytes()) {
+        true => file,
+        false => KeyFile { name: file.id.to_string(), parsed: None, ..file },
+    }
+}
+
 #[quorate_macros::boxed_futures]
 impl Keys {
     /// Lists the stored key exports of the permit's cluster, newest first.
     pub async fn key_files(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyFile>, CoreError> {
-        Ok(self.store.key_files(permit.cluster()?, self.clock.now(), MAX_LISTED_FILES).await?)
+        let files = self.store.key_files(permit.cluster()?, self.clock.now(), MAX_LISTED_FILES).await?;
+        Ok(files.iter().map(|stored| file_shown_to(permit.actor(), stored)).collect())
     }
 
     /// Starts streaming a stored key export. `reveal` is required if it has masked keys. Fails with `NotFound` if the
@@ -91,7 +103,7 @@ impl Keys {
             move |parts: PartSender| async move { service.send_parts(&file, count, keys, &filter, &parts).await };
         let parts = self.audit.generate_file(draft, write);
         let omitted = JsonU64(stored.file.keys.0.saturating_sub(keys));
-        Ok(KeyFileDownload { file: stored.file, keys: JsonU64(keys), omitted, parts })
+        Ok(KeyFileDownload { file: file_shown_to(permit.actor(), &stored), keys: JsonU64(keys), omitted, parts })
     }
 
     async fn send_parts(

@@ -107,10 +107,10 @@ fn files_to_evict(files: &[(String, u64, bool)], bytes: u64, quota: u64) -> (Vec
 #[quorate_macros::boxed_futures]
 impl Store {
     /// The files of a cluster that are available at `now`, newest first.
-    pub async fn key_files(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyFile>> {
+    pub async fn key_files(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<StoredKeyFile>> {
         let query = select!("cluster = ? ORDER BY at DESC, rowid DESC LIMIT ?");
         let rows = self.reader().all(query.bind(now.0).bind(cluster.as_str()).bind(limit), READ_ACTION).await?;
-        rows.iter().map(|row| stored_file_from_row(row).map(|stored| stored.file)).collect()
+        rows.iter().map(stored_file_from_row).collect()
     }
 
     /// Returns `None` if the file does not exist, is incomplete, or has expired and is not needed by an unfinished

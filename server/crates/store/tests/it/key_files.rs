@@ -33,7 +33,8 @@ async fn fixture_with_files() -> Fixture {
 async fn key_file_is_visible_once_complete_and_its_parts_round_trip() {
     let f = fixture_with_files().await;
     let complete = KeyFile { bytes: JsonU64(120), keys: JsonU64(3), until: EXPIRES_AT, ..key_file(1) };
-    assert_eq!(f.store.key_files(&cluster_id("demo"), Timestamp(0), 9).await.unwrap(), std::slice::from_ref(&complete));
+    let listed = f.store.key_files(&cluster_id("demo"), Timestamp(0), 9).await.unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|stored| &stored.file)), [&complete]);
     let stored = f.store.key_file(&key_file(1).id, Timestamp(0)).await.unwrap().unwrap();
     assert_eq!((stored.file, stored.parts, stored.prefix), (complete, 3, Key::raw("/")));
     assert!(f.store.key_file(&key_file(2).id, Timestamp(0)).await.unwrap().is_none(), "the file is incomplete");
@@ -122,7 +123,7 @@ async fn eviction_deletes_the_oldest_unneeded_uploads() {
     tx.commit().await.unwrap();
     let remaining = async || {
         let files = f.store.key_files(&cluster_id("demo"), Timestamp(0), 9).await.unwrap();
-        files.iter().map(|file| file.at.0).collect::<Vec<_>>()
+        files.iter().map(|stored| stored.file.at.0).collect::<Vec<_>>()
     };
     let mut tx = f.store.begin().await.unwrap();
     let mut evict = async |actor: &str, bytes| {
