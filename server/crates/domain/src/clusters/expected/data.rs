@@ -278,7 +278,8 @@ impl ExpectedData {
             lasted: self.lasted,
             is_new: now.since(started_at) < LASTING_MILLIS,
             is_first: self.count.at.since(started_at) < FIRST_READINGS_MILLIS
-                && now.since(started_at) <= DELETION_PAUSE_MILLIS,
+                && now.since(started_at) <= DELETION_PAUSE_MILLIS
+                && reading.total() != Some(0),
         };
         let after = |keys| KeyCount { keys, revision: reading.last_revision, at: now };
 

@@ -35,6 +35,12 @@ pub(super) struct Folder {
     listed_at: Timestamp,
     #[serde(default)]
     decline: Option<Decline>,
+    /// The last census that found new keys while no deletion was under way.
+    #[serde(default)]
+    grown: Option<KeyCount>,
+    /// The number of keys that have gone while as many new ones arrived.
+    #[serde(default)]
+    turnover: u64,
 }
 
 /// The censuses that have each found fewer keys, without a pause. They date a deletion that is too slow for
@@ -74,7 +80,7 @@ pub(super) struct Interval<'a> {
     pub lasted: u64,
     /// The record is so new that it takes all keys of its first census for lasting ones.
     pub is_new: bool,
-    /// This is the first routine comparison after the first census.
+    /// This is the first routine comparison after the first census, and the cluster still has keys.
     pub is_first: bool,
 }
 
@@ -171,15 +177,28 @@ impl Folder {
             self.filling = Filling { listings: listings + 1, keys: keys + listed.added, last_at: Some(interval.now) };
         }
 
-        // The first census can have caught jobs in flight. Their queue refills, or takes more writes than a deletion.
+        let left = listed.keys - listed.added;
+        self.turnover += listed.added.min(self.keys.saturating_sub(left));
+
+        // The first census can have caught jobs in flight. Their queue refills while it drains, or takes more writes
+        // than a deletion. Growth alone shows no queue.
         let writes = interval.reading.revision.saturating_sub(interval.previous.revision);
-        let is_busy = 2 * self.filling.keys >= self.highest_count() || (interval.is_first && writes > self.keys);
+        let is_busy = 2 * self.turnover >= self.highest_count() || (interval.is_first && writes > self.keys);
         if interval.is_new && is_busy {
             self.forget_deletions();
         }
 
+        let is_declining =
+            self.decline.is_some_and(|decline| interval.now.since(decline.last_at) <= DELETION_PAUSE_MILLIS);
+        if listed.added > 0 && left >= self.keys && !is_declining {
+            self.grown = Some(KeyCount { keys: listed.keys, revision: interval.reading.revision, at: interval.now });
+        }
+
         self.follow_decline(listed.keys, interval);
-        let emptying = self.emptying(listed.keys - listed.added, interval.lasted);
+        // In a new record, only the keys of the first census count, and these have not arrived gradually.
+        let emptying = self
+            .emptying(left, interval.lasted)
+            .map(|emptying| Emptying { is_queue: emptying.is_queue && !interval.is_new, ..emptying });
         (self.keys, self.listed_revision, self.listed_at) = (listed.keys, interval.reading.revision, interval.now);
         (self.sampled, self.gone, self.witnesses) = (witnesses.len(), 0, witnesses);
         emptying
@@ -227,6 +246,10 @@ impl Folder {
 
         let is_earlier = |start: &KeyCount| !is_sudden && start.revision < before.revision && start.keys > before.keys;
         let before = self.decline.map(|decline| decline.before).filter(is_earlier).unwrap_or(before);
+
+        // An undo from before the growth would take the new keys for finished jobs.
+        let possible_starts = before.revision + 1..=run.first()?.before.revision;
+        let before = self.grown.filter(|grown| possible_starts.contains(&grown.revision)).unwrap_or(before);
         Some(Emptying { before, witnesses, is_queue })
     }
 }

@@ -138,6 +138,41 @@ fn slow_script_in_descending_order_is_lost_from_before_its_first_deletion() {
 }
 
 #[test]
+fn slow_script_is_lost_from_after_the_keys_that_were_added_shortly_before() {
+    for (wait, per_reading) in [(MINUTE, 13), (MINUTE, 1), (5000, 13), (4 * MINUTE, 1)] {
+        let mut cluster = applications(85);
+        cluster.age();
+        cluster.put("/apps/billing/", 85..91);
+        cluster.poll();
+        let full = cluster.revision();
+        cluster.wait(wait);
+
+        for first in (0..91).step_by(per_reading as usize) {
+            (first..first + per_reading).for_each(|number| cluster.delete("/apps/billing/", number..number + 1));
+            cluster.lost_folders();
+        }
+        let before = cluster.record.data_losses[0].before;
+        assert_eq!((before.keys, before.revision), (91, full), "{wait} {per_reading}");
+    }
+}
+
+#[test]
+fn key_that_is_added_during_a_slow_script_does_not_hide_its_start() {
+    let mut cluster = applications(100);
+    cluster.age();
+    let start = cluster.revision();
+    for number in (0..100).rev() {
+        cluster.delete("/apps/billing/", number..number + 1);
+        cluster.lost_folders();
+        if number == 99 {
+            cluster.put("/apps/billing/", 100..101);
+            cluster.lost_folders();
+        }
+    }
+    assert_eq!(cluster.record.data_losses[0].before.revision, start);
+}
+
+#[test]
 fn script_that_runs_for_an_hour_is_lost_from_before_its_first_deletion() {
     for is_descending in [false, true] {
         let mut cluster = applications(120);

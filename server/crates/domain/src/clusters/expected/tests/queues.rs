@@ -152,3 +152,41 @@ fn deleting_keys_one_by_one_after_the_adoption_is_not_taken_for_a_queue() {
     (0..20).for_each(|number| cluster.delete("/jobs/", number..number + 1));
     assert_eq!(cluster.lost_folders(), ["/jobs/"]);
 }
+
+#[test]
+fn folder_that_only_grows_after_the_adoption_is_not_taken_for_a_queue() {
+    for (added, added_per_reading, deleted_per_reading) in [(40, 40, 80), (40, 5, 80), (40, 5, 10), (400, 50, 40)] {
+        let mut cluster = adopt(&[("/config/", 30), ("/app/", 40)]);
+        for first in (40..40 + added).step_by(added_per_reading as usize) {
+            cluster.put("/app/", first..first + added_per_reading);
+            assert_eq!(cluster.lost_folders(), NOTHING);
+        }
+        let full = cluster.revision();
+
+        for first in (0..40 + added).step_by(deleted_per_reading as usize) {
+            cluster.delete("/app/", first..first + deleted_per_reading);
+            cluster.lost_folders();
+        }
+        assert_eq!(cluster.lost_folders(), ["/app/"], "{added} {added_per_reading} {deleted_per_reading}");
+        assert_eq!(cluster.record.data_losses[0].before.revision, full);
+    }
+}
+
+#[test]
+fn many_writes_in_the_first_reading_do_not_excuse_an_empty_cluster() {
+    let mut cluster = adopt(&[("/app/", 40)]);
+    cluster.put("/app/", 40..80);
+    cluster.delete("/app/", 0..80);
+    assert_eq!(cluster.lost_folders(), [""]);
+}
+
+#[test]
+fn queue_that_refills_while_it_drains_after_the_adoption_is_no_loss() {
+    let mut cluster = adopt(&[("/config/", 30), ("/jobs/", 40)]);
+    cluster.poll_after(MINUTE);
+    for round in 0..8 {
+        cluster.put("/jobs/", 40 + round * 5..45 + round * 5);
+        cluster.delete("/jobs/", round * 10..(round + 1) * 10);
+        assert_eq!(cluster.lost_folders(), NOTHING, "{round}");
+    }
+}
