@@ -124,6 +124,7 @@ pub enum RevertAction {
     SkipChanged,
     SkipLeased,
     SkipWritten,
+    SkipTransient,
 }
 
 impl RevertAction {
@@ -140,6 +141,7 @@ impl RevertAction {
             Self::SkipChanged => "to skip (changed later)",
             Self::SkipLeased => "to skip (leased)",
             Self::SkipWritten => "to skip (not deleted)",
+            Self::SkipTransient => "to skip (created and deleted in the range)",
         }
     }
 }
@@ -155,6 +157,8 @@ impl KeyChange {
         let (before, after) = (self.before.as_ref(), self.after.as_ref());
         if only_deleted && after.is_some() {
             RevertAction::SkipWritten
+        } else if only_deleted && before.is_none() && current.is_none() {
+            RevertAction::SkipTransient
         } else if has_content(current, before) {
             RevertAction::Same
         } else if self.changed_later || !is_unmodified(current, after) {
@@ -233,6 +237,7 @@ mod tests {
             (Some(&old), Some(&new), Some(&new), RevertAction::SkipWritten),
             (Some(&old), Some(&old), None, RevertAction::SkipWritten),
             (None, Some(&new), Some(&new), RevertAction::SkipWritten),
+            (None, None, None, RevertAction::SkipTransient),
         ] {
             assert_eq!(
                 change(before, after).decide(current, false, true),

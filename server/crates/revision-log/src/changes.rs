@@ -45,6 +45,8 @@ struct StoredChange {
     existed: bool,
     /// The revision of the key's last deletion in the range.
     deleted_at: u64,
+    /// The key's last put in the range had a lease.
+    is_leased: bool,
 }
 
 /// Reads the changed keys from a scratch file, sorted by key.
@@ -173,7 +175,7 @@ impl History {
         let mut out = BufWriter::new(CheckedFile(&rows));
         let (mut offset, mut last_deletion, mut bulk_deletions) = (0, 0, std::collections::BTreeSet::new());
         self.scan(to, |row| {
-            let key = decode::<KeyAndLease>(row.key_value)?.key;
+            let KeyAndLease { key, lease } = decode(row.key_value)?;
             if includes_key(&key)
                 && let Some(change) = keys.get_mut(&key)
             {
@@ -184,7 +186,9 @@ impl History {
                         (change.before, change.after) = (stored, StoredRow { is_put: false, ..stored });
                     }
                     _ if row.revision < from => (change.before, change.existed) = (stored, stored.is_put),
-                    KeySelection::LastValues if stored.is_put => (change.before, change.after) = (stored, stored),
+                    KeySelection::LastValues if stored.is_put => {
+                        (change.before, change.after, change.is_leased) = (stored, stored, lease != 0);
+                    }
                     KeySelection::LastValues => {
                         (change.after, change.deleted_at) = (stored, row.revision);
                         if std::mem::replace(&mut last_deletion, row.revision) == row.revision {
@@ -205,13 +209,17 @@ impl History {
             return Err(io::Error::other("the changed keys and values exceed 1 GiB; select a narrower prefix"));
         }
         let mut changes: Vec<StoredChange> = keys.into_sorted(|_| 0).map(|(_, change)| change).collect();
-        changes.retain(|change| match selection {
+        changes.retain_mut(|change| match selection {
             KeySelection::Earlier => change.before.is_put,
-            // A key that came, and went by itself, is a finished job or a released lock.
-            KeySelection::LastValues => {
-                change.existed || change.after.is_put || bulk_deletions.contains(&change.deleted_at)
+            // A key that came, and went by itself, is a released lock or probably a finished job. The latter is listed
+            // without a value, so that a plan can name it.
+            KeySelection::LastValues
+                if !(change.existed || change.after.is_put || bulk_deletions.contains(&change.deleted_at)) =>
+            {
+                change.before = StoredRow::default();
+                !change.is_leased
             }
-            KeySelection::Changed => true,
+            KeySelection::LastValues | KeySelection::Changed => true,
         });
         Ok(ChangedKeys { changes: changes.into_iter(), rows, last_checked_revision: last })
     }

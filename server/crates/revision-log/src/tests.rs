@@ -1,6 +1,6 @@
 use crate::build::Lease;
 use crate::history::row_key;
-use crate::{Event, History, KeyValue, Revision, Segment, decode, key_events};
+use crate::{ChangedKey, Event, History, KeyValue, Revision, Segment, decode, key_events};
 use quorate_bolt::{Reader, Writer};
 use quorate_domain::backups::continuous::KeySelection;
 use sha2::{Digest, Sha256};
@@ -220,6 +220,19 @@ fn deleted_key_has_its_last_value_and_an_earlier_state_has_only_its_live_keys() 
     assert_eq!(missing(KeySelection::LastValues, (3, 5)), ["/a/1=v4", "/a/2=v3"]);
     assert_eq!(missing(KeySelection::Earlier, (5, 99)), ["/a/1=v4", "/a/2=v3", "/b/1=v3"]);
     assert_eq!(missing(KeySelection::Earlier, (7, 99)), ["/b/1=v6"]);
+}
+
+#[test]
+fn key_that_came_and_went_by_itself_is_listed_without_a_value_unless_it_had_a_lease() {
+    let events =
+        [put("/job", 2, 0), put("/lock", 3, 9), Event::delete(b"/job".to_vec()), Event::delete(b"/lock".to_vec())];
+    let revisions = (2..).zip(events).map(|(number, event)| Revision { number, received_at: 0, events: vec![event] });
+    let segment = Segment { timeline: TIMELINE.into(), revisions: revisions.collect(), ..Segment::default() };
+    let mut history = History::after(1, tempfile().unwrap());
+    history.append(TIMELINE, segment.to_file()).unwrap();
+
+    let keys = history.changed_keys(KeySelection::LastValues, (2, 5), 5, tempfile().unwrap(), |_| true).unwrap();
+    assert_eq!(Vec::from_iter(keys.map(Result::unwrap)), [ChangedKey { key: "/job".into(), ..ChangedKey::default() }]);
 }
 
 #[test]
