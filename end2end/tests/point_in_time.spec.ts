@@ -1,4 +1,6 @@
 // Continuous backup: enable it, find a deletion on the timeline, and build the snapshot from before that deletion.
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { onHost } from "../lib/lab.mjs";
 import { expect, test } from "./fixtures";
 import { logIn, open, shotsWideAndNarrow } from "./steps";
@@ -49,9 +51,39 @@ test("a deletion is found on the timeline, and the snapshot before it is built",
     const outcome = page.getByRole("region", { name: "Outcome", exact: true });
     await expect(outcome).toContainText("1 to recreate");
     await expect(outcome).toContainText("Source: the continuous backup");
+
+    await open(page, `/clusters/${cluster.id}/maintenance`);
+    await page.getByRole("button", { name: "Remove from console…" }).click();
+    await expect(dialog).toContainText(/base snapshots are deleted at \d{4}-\d\d-\d\d/);
+    await shotsWideAndNarrow(page, "log-expiry");
   } finally {
     // Later tests share this cluster, and expect no recording.
     await server.api.call("PUT", `/clusters/${cluster.id}/continuous-backup`, { enabled: false });
     etcdctl("del --prefix /recorded/");
+  }
+});
+
+test("a log that a scan discovers is listed and can be deleted", async ({ page, console: server }) => {
+  const directory = mkdtempSync(`${tmpdir()}/quorate-vault-`);
+  const vault = await server.api.post("/vaults", { name: "lost-site", place: { kind: "local", directory }, encryption: "none" });
+  const revision = "5".padStart(20, "0");
+  const segment = `${directory}/log_tl-lost_${revision}_${revision}_1700000000000_1700000000000_1_0.seg`;
+  try {
+    await logIn(page, server.logins.admin);
+    await open(page, "/backups");
+    writeFileSync(segment, "a segment");
+    const storage = page.getByRole("region", { name: "Backup storage", exact: true });
+    await storage.getByRole("row", { name: "lost-site" }).getByRole("button", { name: "Scan" }).click();
+
+    const row = page.getByRole("row", { name: "tl-lost" });
+    await expect(row).toContainText(/discovered.*lost-site.*never/s);
+    await shotsWideAndNarrow(page, "unattached-logs");
+    await row.getByRole("button", { name: "Delete…" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Delete log" }).click();
+    await expect(row).toHaveCount(0);
+    expect(existsSync(segment)).toBe(false);
+  } finally {
+    await server.api.call("DELETE", `/vaults/${vault.id}`);
+    rmSync(directory, { recursive: true });
   }
 });

@@ -176,6 +176,8 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(continuous_backup::build_point_in_time_snapshot))
         .routes(routes!(continuous_backup::list_recorded_changes))
         .routes(routes!(continuous_backup::get_recorded_change))
+        .routes(routes!(continuous_backup::list_unattached_logs))
+        .routes(routes!(continuous_backup::delete_unattached_log))
         .routes(routes!(snapshots::list_snapshots, snapshots::upload_snapshot))
         .routes(routes!(snapshots::get_snapshot, snapshots::delete_snapshot))
         .routes(routes!(snapshots::get_snapshot_bundle))

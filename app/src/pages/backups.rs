@@ -16,6 +16,7 @@ mod schedule_form;
 mod schedules;
 mod snapshot;
 mod take;
+mod unattached_logs;
 mod upload;
 mod vault_form;
 mod vault_keys;
@@ -24,6 +25,7 @@ mod vaults;
 pub(crate) use cluster_backups::cluster_backups_view;
 pub(crate) use console_backups::ConsoleBackupsPage;
 pub(crate) use snapshot::SnapshotPage;
+pub(crate) use unattached_logs::log_expiry_notice;
 pub(crate) use upload::{UploadTarget, upload_dialog};
 pub(crate) use vaults::add_storage_dialog;
 
@@ -39,6 +41,7 @@ use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use list::SnapshotList;
+use quorate_domain::backups::continuous::UnattachedLog;
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::{Action, ClusterId, Timestamp};
@@ -57,6 +60,7 @@ struct BackupsPageData {
     clusters: Vec<ClusterView>,
     healths: Vec<(ClusterId, BackupHealth)>,
     snapshots: Vec<Snapshot>,
+    logs: Vec<UnattachedLog>,
     console: ConsoleBackupsPage,
 }
 
@@ -67,6 +71,7 @@ pub(crate) fn Backups() -> AnyView {
             clusters: rpc::clusters::fleet().await?,
             healths: rpc::snapshots::backup_healths().await?,
             snapshots: rpc::snapshots::list_snapshots(None, None, None).await?,
+            logs: rpc::continuous_backup::unattached_logs().await?,
             console: rpc::console::console_backups().await?,
         })
     });
@@ -96,6 +101,7 @@ fn content(page: BackupsPageData) -> AnyView {
             {list.view(vaults, true)}
         </section>
         {upload_dialog(uploading, UploadTarget::Selectable(clusters), vaults, Callback::new(move |snapshot| list.upsert(snapshot)))}
+        {unattached_logs::panel(page.logs, vaults)}
         {vaults::panel(vaults, &page.console)}
         {console_backups::panel(page.console)}
     }

@@ -3,7 +3,8 @@
 use super::wire::calls;
 use quorate_domain::backups::{continuous, snapshots};
 use quorate_domain::edits::EditVersion;
-use quorate_domain::{ClusterId, Timestamp, keys};
+use quorate_domain::ids::TimelineId;
+use quorate_domain::{ClusterId, Timestamp, VaultId, keys};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -36,4 +37,8 @@ calls! {
         key: keys::Key,
         reveal: bool,
     ) -> continuous::RecordedChange;
+
+    viewer fn unattached_logs() -> Vec<continuous::UnattachedLog>;
+
+    admin fn delete_unattached_log(vault: VaultId, log: TimelineId) -> ();
 }

@@ -1,6 +1,6 @@
 //! Continuous backup, point-in-time snapshots and recorded changes of a cluster.
 
-use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::caller::{Body, Caller, Id, Ids, Params};
 use crate::api::problem::ApiProblem;
 use crate::state::AppState;
 use axum::Json;
@@ -9,11 +9,12 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::backups::continuous::{
     ChangeRange, ChangeSummary, ContinuousBackup, ContinuousBackupSettings, MinuteActivity, PointInTimeRequest,
-    RecordedChange,
+    RecordedChange, UnattachedLog,
 };
 use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::ids::TimelineId;
 use quorate_domain::keys::Key;
-use quorate_domain::{ClusterId, Scope, Timestamp};
+use quorate_domain::{ClusterId, Scope, Timestamp, VaultId};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -126,4 +127,34 @@ pub async fn get_recorded_change(
     let permit = state.console.auth.permit::<act::ReadSnapshots>(&caller.0, Scope::Cluster(id)).await?;
     let reveal = query.reveal.unwrap_or_default();
     Ok(Json(state.console.keys.recorded_change(&permit, &range, &query.key, reveal).await?))
+}
+
+/// List unattached logs
+///
+/// These are the logs of removed clusters, and the logs that a scan of backup storage has discovered. Oldest first.
+#[utoipa::path(get, path = "/api/v1/unattached-logs", tag = "snapshots",
+    responses((status = 200, body = Vec<UnattachedLog>)))]
+pub async fn list_unattached_logs(
+    State(state): State<AppState>,
+    caller: Caller,
+) -> Result<Json<Vec<UnattachedLog>>, ApiProblem> {
+    let permit = caller.permit::<act::ViewSnapshots>(&state.console).await?;
+    Ok(Json(state.console.backups.unattached_logs(&permit).await?))
+}
+
+/// Delete an unattached log
+///
+/// Also deletes the older base snapshots of a removed cluster. Its newest one stays.
+#[utoipa::path(delete, path = "/api/v1/vaults/{id}/unattached-logs/{log}", tag = "snapshots",
+    params(("id" = VaultId, Path), ("log" = TimelineId, Path, description = "The log's `id`.")),
+    responses((status = 204)))]
+pub async fn delete_unattached_log(
+    State(state): State<AppState>,
+    caller: Caller,
+    Ids(vault, log): Ids<VaultId, TimelineId>,
+) -> Result<StatusCode, ApiProblem> {
+    let scope = state.console.backups.unattached_log_scope(&caller.0, &vault, &log).await?;
+    let permit = state.console.auth.permit::<act::ManageSnapshots>(&caller.0, scope).await?;
+    state.console.backups.delete_unattached_log(&permit, &vault, &log).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

@@ -1,6 +1,7 @@
 //! `quorate ctl`: a client of the REST API. It never opens the data directory.
 
 mod auto_reclaim;
+mod backup_log;
 mod change;
 pub(super) mod check;
 mod client;
@@ -110,6 +111,9 @@ enum CtlCommand {
     /// Take, download and list snapshots
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// List and delete the logs of continuous backups that belong to no registered cluster
+    #[command(subcommand)]
+    BackupLog(backup_log::BackupLogCommand),
     /// Replace the data of a cluster with a snapshot
     Restore {
         cluster: String,
@@ -251,6 +255,7 @@ impl CtlCommand {
             Self::Logs(logs) => return logs.run(client, format).await,
             Self::SupportBundle { cluster, file } => return logs::support_bundle(client, format, &cluster, file).await,
             Self::Snapshot(command) => return command.run(client, format).await,
+            Self::BackupLog(command) => return command.run(client, format).await,
             Self::Operation(command) => return command.run(client, format).await,
             Self::Inventory { selector } => return inventory::run(client, &selector).await,
             Self::Upgrade { to, rollout } => {

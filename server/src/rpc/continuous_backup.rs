@@ -7,7 +7,8 @@ use quorate_app::rpc::continuous_backup::{Calls, ContinuousBackupPage};
 use quorate_core::act;
 use quorate_domain::backups::{continuous, snapshots};
 use quorate_domain::edits::EditVersion;
-use quorate_domain::{ClusterId, Problem, Scope, Timestamp, keys};
+use quorate_domain::ids::TimelineId;
+use quorate_domain::{ClusterId, Problem, Scope, Timestamp, VaultId, keys};
 
 #[async_trait]
 impl Calls for RequestContext {
@@ -58,5 +59,16 @@ impl Calls for RequestContext {
     ) -> Result<continuous::RecordedChange, Problem> {
         let permit = self.authorize_in::<act::ReadSnapshots>(Scope::Cluster(cluster)).await?;
         Ok(self.console.keys.recorded_change(&permit, &range, &key, reveal).await?)
+    }
+
+    async fn unattached_logs(&self) -> Result<Vec<continuous::UnattachedLog>, Problem> {
+        let permit = self.authorize::<act::ViewSnapshots>().await?;
+        Ok(self.console.backups.unattached_logs(&permit).await?)
+    }
+
+    async fn delete_unattached_log(&self, vault: VaultId, log: TimelineId) -> Result<(), Problem> {
+        let scope = self.console.backups.unattached_log_scope(self.actor()?, &vault, &log).await?;
+        let permit = self.authorize_in::<act::ManageSnapshots>(scope).await?;
+        Ok(self.console.backups.delete_unattached_log(&permit, &vault, &log).await?)
     }
 }

@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 const ID_PREFIXES: &str = "Cluster:c Host:h SshKey:sk HostCa:ca HostTask:ht Operation:op Approval:ap User:u Token:t \
-    KeyUndo:ku KeyFile:kf Vault:v Silence:si Snapshot:sn Schedule:sc Drill:dr Channel:nc";
+    KeyUndo:ku KeyFile:kf Vault:v Silence:si Snapshot:sn Schedule:sc Drill:dr Channel:nc Timeline:tl";
 
 /// Builds well-formed arguments, because they are decoded before the role is checked. Most types have a schema in the API.
 pub(crate) struct Samples(pub(crate) Value);

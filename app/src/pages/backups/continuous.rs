@@ -147,7 +147,7 @@ fn status_messages(status: &ContinuousBackup) -> Vec<(Tone, String)> {
     } else if status.windows.is_empty() {
         (Tone::Busy, "Waiting for the first base snapshot".to_owned())
     } else {
-        let (hours, size) = (status.retention_hours, format::bytes(status.log_bytes.0));
+        let (hours, size) = (status.retention_hours, format::bytes(status.log_bytes.0 + status.base_bytes.0));
         let tone = if status.lag_seconds.is_some_and(|seconds| seconds > 60) { Tone::Risk } else { Tone::Ok };
         let limit = match u64::from(status.max_log_mib) {
             0 => String::new(),

@@ -263,6 +263,11 @@ pub trait SnapshotStore: Send + Sync {
         None
     }
 
+    /// When the log of a cluster's continuous backup would expire if the cluster were removed now.
+    async fn log_expiry_after_removal(&self, _cluster: &ClusterId) -> Result<Option<Timestamp>, StoreError> {
+        Ok(None)
+    }
+
     /// Returns the reason if a new snapshot schedule would have no working storage.
     async fn backup_storage_problem(&self) -> Option<String> {
         None

@@ -10,4 +10,5 @@ mod future_dates;
 mod restores;
 pub(crate) mod schedules;
 pub(crate) mod snapshots;
+mod unattached_logs;
 pub(crate) mod vaults;

@@ -71,7 +71,7 @@ fn settings_form(recording: ContinuousBackupSignals, vaults: RwSignal<Vec<Vault>
             name="continuous_max_log"
             kind="number"
             value=max_log
-            hint="At this size, the oldest part of the log is deleted early. 0 means no limit."
+            hint="At this size, the oldest base snapshots and segments are deleted early. 0 means no limit."
             error=task.field_error("max_log_mib")
         />
     };

@@ -26,7 +26,7 @@ pub(crate) use key_log::{KeyLogSearch, RecordedTimeline};
 pub(crate) use listing::{ScanListing, StorageListing};
 use quorate_domain::backups::continuous::{
     BaseSnapshot, ContinuousBackup, ContinuousBackupSettings, DEFAULT_MAX_LOG_MIB, DEFAULT_RETENTION_HOURS,
-    MAX_RETENTION_HOURS, MinuteActivity, RecorderState, RestoreWindow, windows,
+    MAX_RETENTION_HOURS, MinuteActivity, RecorderState, RestoreWindow, counted_base_bytes, windows,
 };
 use quorate_domain::backups::snapshots::{StoragePurpose, Vault};
 use quorate_domain::clusters::ClusterRecord;
@@ -36,6 +36,7 @@ use quorate_domain::{ClusterId, Problem, SnapshotId, Timestamp, VaultId};
 use quorate_etcd::MemberClient;
 use quorate_store::{ContinuousBackupRow, Tx};
 use rescan::SharedStorageListing;
+pub(crate) use retention::MAX_CONCURRENT_DELETES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, LazyLock, Mutex};
@@ -222,6 +223,8 @@ impl Backups {
                 view.members.iter().filter_map(|member| Some(member.status.as_ref()?.revision.0)).max()
             });
         let log_bytes = self.store.total_log_bytes(cluster).await?;
+        let base_bytes = counted_base_bytes(&self.store.base_snapshots(cluster).await?, self.now());
+        let expiry_after_removal = self.log_expiry_after_removal(cluster).await?;
         let windows = self.restore_windows(cluster).await?;
         let mut superseded_timelines: Vec<_> = windows.iter().map(|window| window.timeline.clone()).collect();
         superseded_timelines.dedup();
@@ -238,6 +241,8 @@ impl Backups {
             windows,
             superseded_timelines,
             log_bytes: JsonU64(log_bytes),
+            base_bytes: JsonU64(base_bytes),
+            expiry_after_removal,
             problem: status.problem,
             maintenance_problem: status.maintenance_problem,
             verified_at: row.state.verified_at,

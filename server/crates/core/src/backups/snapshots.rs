@@ -27,6 +27,7 @@ mod storage_marker;
 mod stream;
 mod superseded;
 mod take;
+mod unattached_logs;
 mod upload;
 
 pub(crate) use budget::check_budget;

@@ -147,6 +147,7 @@ impl ClusterStore for ConsoleInventory {
 
     async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), CallError> {
         let mut tx = self.0.store.begin().await?;
+        self.0.backups.detach_log(&mut tx, id).await.map_err(|error| Problem::from(error).title)?;
         tx.unregister_cluster(id).await?;
         tx.commit().await?;
         self.0.live()?.remove(id);
@@ -432,6 +433,10 @@ impl SnapshotStore for ConsoleInventory {
     async fn recording_obstacle(&self, adopted: Option<&str>, source: Option<&Snapshot>) -> Option<RecordingObstacle> {
         // The plan reports missing storage in a check of its own.
         self.0.backups.recording_obstacle(adopted, source).await.ok()?
+    }
+
+    async fn log_expiry_after_removal(&self, cluster: &ClusterId) -> Result<Option<Timestamp>, StoreError> {
+        self.0.backups.log_expiry_after_removal(cluster).await
     }
 
     async fn backup_storage_problem(&self) -> Option<String> {

@@ -8,6 +8,7 @@ mod large_revisions;
 mod leases;
 mod limits;
 mod timelines;
+mod unattached_logs;
 mod undo_sources;
 mod verification;
 

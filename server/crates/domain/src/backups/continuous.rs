@@ -4,13 +4,17 @@
 mod catalog;
 mod defaults;
 mod state;
+mod unattached;
 mod undo;
 
 pub use catalog::{
     BaseSnapshot, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_index_for_revision, windows,
 };
-pub use defaults::{DEFAULT_MAX_LOG_MIB, RecordingObstacle, is_continuous_backup_wanted, log_size_limit};
+pub use defaults::{
+    DEFAULT_MAX_LOG_MIB, RecordingObstacle, counted_base_bytes, is_continuous_backup_wanted, log_size_limit,
+};
 pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
+pub use unattached::{UnattachedLog, log_expiry, log_expiry_note};
 pub use undo::{EarlierState, KeySelection, earlier_backups};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};
@@ -39,8 +43,8 @@ pub struct ContinuousBackupSettings {
     /// How long revisions stay restorable, in hours. Default: the current value, or else 72.
     #[serde(default)]
     pub retention_hours: Option<u32>,
-    /// The size in MiB at which the oldest part of the log is deleted early; 0 for no limit. Default: the current
-    /// value, or else 4096.
+    /// The size in MiB of the log and its older base snapshots at which the oldest part is deleted early; 0 for no
+    /// limit. Default: the current value, or else 4096.
     #[serde(default)]
     pub max_log_mib: Option<u32>,
 }
@@ -69,6 +73,12 @@ pub struct ContinuousBackup {
     pub superseded_timelines: Vec<TimelineId>,
     /// The size of the log in bytes, without base snapshots.
     pub log_bytes: JsonU64,
+    /// The size in bytes of the base snapshots that also count toward the size limit.
+    #[serde(default)]
+    pub base_bytes: JsonU64,
+    /// When the log would expire if the cluster were removed from the console now; null if there is no log.
+    #[serde(default)]
+    pub expiry_after_removal: Option<Timestamp>,
     /// Why recording is interrupted; otherwise empty.
     pub problem: String,
     /// When a base snapshot last verified the log; null if none has.

@@ -17,6 +17,7 @@ use crate::shell::command_line;
 use crate::steps::ReversibleActions;
 use crate::{membership, service};
 use futures::future::join_all;
+use quorate_domain::backups::continuous::log_expiry_note;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
@@ -64,7 +65,10 @@ pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Resu
         let member_list = timeout(REQUEST_TIMEOUT, local_member_list(planner, &target, &member)).await.ok().flatten();
         UninstallHost { member, host, host_access, config, member_list }
     }));
-    build_plan(&record, &params, &member_hosts.await, &unregistered)
+    let mut plan = build_plan(&record, &params, &member_hosts.await, &unregistered)?;
+    let expiry = planner.snapshots.log_expiry_after_removal(&record.id).await?;
+    plan.notes.extend(expiry.map(|at| log_expiry_note(&at.to_utc_text())));
+    Ok(plan)
 }
 
 /// `unregistered` names the members whose hosts are not registered.

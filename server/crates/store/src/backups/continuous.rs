@@ -206,6 +206,16 @@ impl Store {
             .collect()
     }
 
+    /// The timelines that have segments in `vault`, each with its size.
+    pub async fn log_timelines_in(&self, cluster: &ClusterId, vault: &VaultId) -> Result<Vec<(TimelineId, u64)>> {
+        let query = sqlx::query(
+            "SELECT timeline, bytes FROM log_timelines t WHERE cluster = ?1
+                 AND ?2 = (SELECT vault FROM log_segments s WHERE s.cluster = ?1 AND s.timeline = t.timeline LIMIT 1)",
+        );
+        let rows = self.reader().all(query.bind(cluster.as_str()).bind(vault.as_str()), READ_ACTION).await?;
+        rows.iter().map(|row| Ok((row.parsed("timeline")?, u64_cell(row, "bytes")?))).collect()
+    }
+
     /// Whether the storage has a base snapshot of an unregistered cluster with this name that is older than `cutoff`,
     /// or that another console took.
     pub async fn has_earlier_log(&self, vault: &VaultId, name: &str, cutoff: Timestamp) -> Result<bool> {

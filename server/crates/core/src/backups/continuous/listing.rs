@@ -51,7 +51,7 @@ impl StorageListing {
         self.segments.get(timeline).map_or(0, Vec::len)
     }
 
-    pub(super) fn segment(&self, timeline: &TimelineId, position: usize) -> SegmentInfo {
+    pub(crate) fn segment(&self, timeline: &TimelineId, position: usize) -> SegmentInfo {
         let (([last, first, puts, deletes], [first_at, last_at], encrypted), bytes) = self.segments[timeline][position];
         SegmentInfo { timeline: timeline.clone(), first, last, first_at, last_at, puts, deletes, encrypted, bytes }
     }
@@ -63,6 +63,8 @@ pub(crate) struct ScanListing {
     /// The sizes of the files that are not segments.
     pub(crate) files: HashMap<String, u64>,
     segment_hashes: HashSet<u64>,
+    /// For each timeline, the number of segments, and one segment with the size and the times of all.
+    pub(crate) timelines: BTreeMap<TimelineId, (u64, SegmentInfo)>,
 }
 
 impl ScanListing {
@@ -72,10 +74,23 @@ impl ScanListing {
 
     fn add(&mut self, file: VaultEntry) {
         if file.name.trim_end_matches(".age").ends_with(".seg") {
+            if let Some(segment) = SegmentInfo::parse(&file.name, file.bytes) {
+                self.add_to_timeline(segment);
+            }
             self.segment_hashes.insert(self.files.hasher().hash_one(file.name));
         } else {
             self.files.insert(file.name, file.bytes);
         }
+    }
+
+    fn add_to_timeline(&mut self, segment: SegmentInfo) {
+        let Some((count, total)) = self.timelines.get_mut(&segment.timeline) else {
+            self.timelines.insert(segment.timeline.clone(), (1, segment));
+            return;
+        };
+        *count += 1;
+        total.bytes += segment.bytes;
+        (total.first_at, total.last_at) = (total.first_at.min(segment.first_at), total.last_at.max(segment.last_at));
     }
 
     pub(super) fn contains(&self, segment: &SegmentInfo) -> bool {

@@ -134,8 +134,8 @@ impl LogWriter {
 
     async fn upload(&mut self, mut info: SegmentInfo, file: Bytes) -> Result<SegmentInfo, CoreError> {
         let bytes = file.len() as u64;
-        self.service.prune_log_to_fit_limit(&self.cluster, bytes).await?;
-        let row = self.service.prune_log_to_fit_budget(&self.cluster, &self.vault, bytes).await?;
+        self.service.make_room_for_segment(&self.cluster, bytes).await?;
+        let row = self.service.free_space_for_segment(&self.cluster, &self.vault, bytes).await?;
         check_budget(&row.vault, bytes)?;
         // After an error, the storage is opened again, because its credentials may have been replaced.
         let storage = match self.storage.take() {

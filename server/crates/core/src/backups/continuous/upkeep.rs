@@ -179,9 +179,11 @@ impl Backups {
         let auth_revision = client.auth_revision(CALL_TIMEOUT).await.ok();
         let auth_digest = auth_digest(client).await;
 
-        let view = self.clusters.latest_view(cluster)?;
-        let bytes = view.members.iter().filter_map(|member| Some(member.status.as_ref()?.db_size.0)).max();
-        let vault = self.prune_log_to_fit_budget(cluster, vault, bytes.unwrap_or_default()).await?;
+        // Gaps can follow each other faster than the upkeep runs. The upkeep reports a failure.
+        if let Some(row) = self.store.continuous_backup(cluster).await? {
+            let _ = self.prune_log_to_limit(&row, 0).await;
+        }
+        let vault = self.vault_row(vault).await?;
 
         // A request that arrives during the snapshot needs another one.
         let was_requested = std::mem::take(&mut locked(&self.shared(cluster).status).needs_base);

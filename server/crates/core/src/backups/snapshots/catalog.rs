@@ -26,6 +26,7 @@ const TICK: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 const SCAN_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+const LOG_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// A bucket's lifecycle rules count in whole days.
 const MIN_LIFECYCLE_MILLIS: u64 = 24 * 3_600_000;
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
@@ -53,6 +54,7 @@ impl Backups {
             }
             Ok(())
         });
+        jobs.every("log_expiry", LOG_EXPIRY_INTERVAL, self, |service| async move { service.expire_logs().await });
     }
 
     /// Scans backup storage now. The scan continues if the caller is cancelled.
@@ -137,6 +139,7 @@ impl Backups {
         let filter = SnapshotFilter { vault: Some(vault.id.clone()), ..SnapshotFilter::default() };
         let known = self.store.snapshots(&filter, u32::MAX).await?;
         let console_backups = self.store.console_backups_in_vault(&vault.id).await?;
+        let timelines = self.known_timelines(&vault.id).await?;
         let listing = ScanListing::read(storage).await.map_err(storage_error_to_problem)?;
 
         let (found, mut problems) =
@@ -158,6 +161,7 @@ impl Backups {
         let scan =
             StorageScan { at: self.now(), added, missing: missing.len() as u32, skipped, problems, deletion_denied };
         self.record_scan(vault, &scan, &missing).await?;
+        self.record_unattached_logs(&vault.id, &timelines, &listing).await?;
         self.check_log_files(storage, &known, &listing).await?;
         times.scanned = Some(Instant::now());
 

@@ -1,14 +1,16 @@
-//! Frees space for a new snapshot. The logs of continuous backups yield first, and then the snapshots that only a hold
-//! keeps. Nothing yields unless the snapshot then fits.
+//! Frees space for a new snapshot or log segment. The logs yield first, and then the snapshots that only a hold keeps.
+//! Nothing yields unless the new file then fits.
 
 use super::take::{SnapshotRequest, SnapshotStartError};
 use crate::backups::Backups;
-use crate::error::CoreError;
+use crate::error::{CoreError, chain};
 use quorate_disk::{DiskSpace, with_headroom};
+use quorate_domain::backups::continuous::UnattachedLog;
 use quorate_domain::backups::snapshots::{Keep, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation};
+use quorate_domain::ids::TimelineId;
 use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, ScheduleId, VaultId};
-use quorate_store::SnapshotFilter;
+use quorate_store::VaultRow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +19,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
-const YIELDED_DETAIL: &str = "deleted to free space for a new snapshot";
+const YIELDED_DETAIL: &str = "deleted to free space for a new backup";
 
 /// The free space of local storage, if its disk reports any in time.
 pub(crate) async fn free_bytes(vault: &Vault) -> Option<u64> {
@@ -27,107 +29,227 @@ pub(crate) async fn free_bytes(vault: &Vault) -> Option<u64> {
     (space.total > 0).then_some(space.free)
 }
 
+/// The usage at which `bytes` would fit into the size limit and onto the disk; `None` if they fit now or never do.
+/// Some file systems report freed space late, so progress is measured by the catalog.
+async fn max_used(vault: &Vault, bytes: u64) -> Option<u64> {
+    let over_budget = vault.budget.map(|budget| vault.used.0.saturating_add(bytes).saturating_sub(budget.0));
+    let over_disk = free_bytes(vault).await.map(|free| with_headroom(bytes).saturating_sub(free));
+    vault.used.0.checked_sub(over_budget.max(over_disk).filter(|shortfall| *shortfall > 0)?)
+}
+
+/// The new file that needs the space.
+#[derive(Clone, Copy)]
+enum Need<'a> {
+    /// A snapshot, with the schedule whose turn it is.
+    Snapshot(Option<&'a ScheduleId>),
+    /// A base snapshot or a segment. Of the registered clusters' backups, it displaces only the old part of its own log.
+    Log(&'a ClusterId),
+}
+
+struct YieldingLog {
+    cluster: ClusterId,
+    /// These yield first, oldest first and with their segments.
+    old_bases: Vec<Snapshot>,
+    /// The timelines whose other segments yield too.
+    timelines: Vec<TimelineId>,
+    segment_bytes: u64,
+}
+
 /// The files of one backup storage that may yield, each list in the order in which they do.
 #[derive(Default)]
 struct Reclaimable {
-    logs: Vec<(ClusterId, u64)>,
+    removed_logs: Vec<UnattachedLog>,
+    logs: Vec<YieldingLog>,
     snapshots: Vec<(Option<Keep>, Snapshot)>,
+}
+
+impl Reclaimable {
+    fn bytes(&self) -> u64 {
+        let logs = self.removed_logs.iter().map(|log| log.bytes.0).chain(self.logs.iter().map(|log| log.segment_bytes));
+        logs.chain(self.snapshots.iter().map(|(_, row)| row.bytes.0)).sum()
+    }
+
+    fn exclude(&mut self, ids: &[String]) {
+        let remains = |id: &str| ids.iter().all(|excluded| excluded != id);
+        self.removed_logs.retain(|log| remains(log.id.as_str()));
+        self.logs.retain(|log| remains(log.cluster.as_str()));
+        self.snapshots.retain(|(_, row)| remains(row.id.as_str()));
+    }
 }
 
 #[quorate_macros::boxed_futures]
 impl Backups {
     /// Tries to make `bytes` fit into the size limit and onto the disk of the requested storage.
     pub(super) async fn free_space(&self, request: &SnapshotRequest, bytes: u64) -> Result<(), SnapshotStartError> {
-        // A base snapshot displaces only its own log.
-        if matches!(request.origin, SnapshotOrigin::Continuous { .. }) {
-            return Ok(());
-        }
-
         let vault = &request.vault.vault;
-        let over_budget = vault.budget.map(|budget| vault.used.0.saturating_add(bytes).saturating_sub(budget.0));
-        let over_disk = free_bytes(vault).await.map(|free| with_headroom(bytes).saturating_sub(free));
-        let shortfall = over_budget.max(over_disk).filter(|shortfall| *shortfall > 0);
-        // Some file systems report freed space late, so progress is measured by the catalog.
-        let Some(max_used) = shortfall.and_then(|shortfall| vault.used.0.checked_sub(shortfall)) else { return Ok(()) };
-
+        let Some(max_used) = max_used(vault, bytes).await else { return Ok(()) };
         if self.store.newest_snapshot(&request.cluster, Some(SnapshotState::Taking)).await?.is_some() {
             return Err(SnapshotStartError::Busy(CoreError::conflict(
                 "A snapshot of the cluster is already in progress",
             )));
         }
+
         let schedule = request.run.as_ref().map(|run| &run.schedule);
         if let Some(schedule) = schedule {
             self.free_space_for(schedule, max_used).await?;
         }
-        Ok(self.reclaim(&vault.id, schedule, max_used).await?)
+        let is_base = matches!(request.origin, SnapshotOrigin::Continuous { .. });
+        let need = if is_base { Need::Log(&request.cluster) } else { Need::Snapshot(schedule) };
+        Ok(self.reclaim(&vault.id, need, max_used).await?)
     }
 
-    async fn reclaim(&self, vault: &VaultId, due: Option<&ScheduleId>, max_used: u64) -> Result<(), CoreError> {
-        let shortfall = self.used_above(vault, max_used).await?;
-        if shortfall == 0 {
-            return Ok(());
-        }
-        let Reclaimable { logs, snapshots } = self.reclaimable(vault, due).await?;
-        let log_bytes: u64 = logs.iter().map(|(_, bytes)| bytes).sum();
-        if log_bytes + snapshots.iter().map(|(_, row)| row.bytes.0).sum::<u64>() < shortfall {
-            return Ok(());
-        }
+    /// Tries to make a segment of `bytes` fit. Returns the backup storage with its current usage.
+    pub(crate) async fn free_space_for_segment(
+        &self,
+        cluster: &ClusterId,
+        vault: &VaultId,
+        bytes: u64,
+    ) -> Result<VaultRow, CoreError> {
+        let row = self.vault_row(vault).await?;
+        let Some(max_used) = max_used(&row.vault, bytes).await else { return Ok(row) };
+        self.reclaim(vault, Need::Log(cluster), max_used).await?;
+        self.vault_row(vault).await
+    }
 
-        // One cluster's failure must not prevent the snapshot of another. Its own maintenance reports the cause.
-        for (cluster, _) in &logs {
-            let _ = self.prune_log(cluster, vault, max_used, u64::MAX).await;
-        }
-        for (cluster, _) in &logs {
-            if self.used_above(vault, max_used).await? > 0 {
-                let _ = self.discard_log(cluster, YIELDED_DETAIL).await;
+    /// After a failed deletion, this continues only if the other files still free enough space.
+    async fn reclaim(&self, vault: &VaultId, need: Need<'_>, max_used: u64) -> Result<(), CoreError> {
+        let mut tried = Vec::new();
+        while self.used_above(vault, max_used).await? > 0 {
+            let mut files = self.reclaimable(vault, need).await?;
+            files.exclude(&tried);
+            if files.bytes() < self.used_above(vault, max_used).await? {
+                break;
             }
-        }
-        for (_, row) in snapshots {
-            if self.used_above(vault, max_used).await? > 0 {
-                self.delete_unattended(&[row], YIELDED_DETAIL).await;
+            match self.delete_in_order(vault, files, max_used).await? {
+                Some(id) => tried.push(id),
+                None => break,
             }
         }
         Ok(())
+    }
+
+    /// Stops early with the ID of a log, cluster or snapshot if the remaining files must be counted again without it.
+    async fn delete_in_order(
+        &self,
+        vault: &VaultId,
+        files: Reclaimable,
+        max_used: u64,
+    ) -> Result<Option<String>, CoreError> {
+        let failed = |id: &str, error: CoreError| -> Result<Option<String>, CoreError> {
+            tracing::warn!(id, error = chain(&error), "cannot delete a log to free space");
+            Ok(Some(id.to_owned()))
+        };
+
+        // This can free more or less than expected, as its listing also updates the records.
+        if let Some(log) = files.removed_logs.first() {
+            return match self.delete_log_unattended(log, YIELDED_DETAIL).await {
+                Ok(()) => Ok(Some(log.id.to_string())),
+                Err(error) => failed(log.id.as_str(), error),
+            };
+        }
+        for log in &files.logs {
+            for index in 0..log.old_bases.len() {
+                if self.used_above(vault, max_used).await? > 0
+                    && let Err(error) = self.prune_log(&log.cluster, &log.old_bases[..=index]).await
+                {
+                    return failed(log.cluster.as_str(), error);
+                }
+            }
+        }
+        for log in &files.logs {
+            if self.used_above(vault, max_used).await? > 0
+                && let Err(error) = self.discard_log(&log.cluster, &log.timelines, YIELDED_DETAIL).await
+            {
+                return failed(log.cluster.as_str(), error);
+            }
+        }
+        for (_, row) in files.snapshots {
+            if self.used_above(vault, max_used).await? > 0 && self.store.snapshot(&row.id).await?.is_some() {
+                self.delete_unattended(std::slice::from_ref(&row), YIELDED_DETAIL).await;
+                if self.store.snapshot(&row.id).await?.is_some() {
+                    return Ok(Some(row.id.to_string()));
+                }
+            }
+        }
+        Ok(None)
     }
 
     pub(super) async fn used_above(&self, vault: &VaultId, max_used: u64) -> Result<u64, CoreError> {
         Ok(self.vault_row(vault).await?.vault.used.0.saturating_sub(max_used))
     }
 
-    /// `due` is the schedule whose next snapshot needs the space.
-    async fn reclaimable(&self, vault: &VaultId, due: Option<&ScheduleId>) -> Result<Reclaimable, CoreError> {
+    async fn reclaimable(&self, vault: &VaultId, need: Need<'_>) -> Result<Reclaimable, CoreError> {
         let mut found = Reclaimable::default();
-        if self.store.vault_denies_deletion(vault).await? {
-            return Ok(found);
-        }
-
-        let filter = SnapshotFilter { vault: Some(vault.clone()), ..Default::default() };
-        let stored = self.store.snapshots(&filter, u32::MAX).await?;
-        let clusters: BTreeSet<ClusterId> = stored.into_iter().filter_map(|row| row.cluster).collect();
+        // A bucket that denies deletion expires the segments that the console no longer lists.
+        let may_delete = !self.store.vault_denies_deletion(vault).await?;
+        let clusters: BTreeSet<ClusterId> = match need {
+            Need::Log(cluster) => BTreeSet::from([cluster.clone()]),
+            Need::Snapshot(_) if !may_delete => BTreeSet::new(),
+            Need::Snapshot(_) => self.snapshots_in(vault).await?.into_iter().filter_map(|row| row.cluster).collect(),
+        };
         for cluster in clusters {
-            if self.unattended_hold(Work::FreeSpace, Some(&cluster)).await?.is_some() {
-                continue;
+            if self.unattended_hold(Work::FreeSpace, Some(&cluster)).await?.is_none() {
+                self.add_reclaimable(&mut found, cluster, vault, need).await?;
             }
+        }
+        found.snapshots.retain(|_| may_delete);
 
-            let mut rows = Vec::new();
-            let continuous = self.store.continuous_backup(&cluster).await?;
-            if continuous.is_some_and(|row| row.vault == *vault) && !self.has_open_data_loss(&cluster).await {
-                found.logs.push((cluster.clone(), self.store.total_log_bytes(&cluster).await?));
-                rows = self.store.base_snapshots(&cluster).await?;
-            }
-            for schedule in self.store.schedules_of_cluster(&cluster).await? {
-                rows.extend(self.expired_snapshots(&schedule, due == Some(&schedule.id)).await?);
-            }
-
-            let kept = self.kept_snapshots(&cluster).await?;
-            rows.retain(|row| row.vault == *vault && row.is_good() && !row.protected);
-            found.snapshots.extend(rows.into_iter().map(|row| (kept.get(&row.id).cloned(), row)));
+        found.removed_logs = UnattachedLog::join(self.store.unattached_timelines(Some(vault)).await?);
+        found.removed_logs.retain(|log| may_delete && log.expires_at.is_some());
+        if !found.removed_logs.is_empty() && self.unattended_hold(Work::FreeSpace, None).await?.is_some() {
+            found.removed_logs.clear();
         }
 
-        found.logs.sort_by_key(|(_, bytes)| Reverse(*bytes));
-        found.snapshots.retain(|(keep, _)| *keep != Some(Keep::Newest));
+        found.removed_logs.sort_by_key(|log| log.expires_at);
+        found.logs.sort_by_key(|log| Reverse(log.segment_bytes));
         let is_base = |row: &Snapshot| matches!(row.origin, SnapshotOrigin::Continuous { .. });
         found.snapshots.sort_by_key(|(keep, row)| (keep.clone(), !is_base(row), row.at));
         Ok(found)
+    }
+
+    async fn add_reclaimable(
+        &self,
+        found: &mut Reclaimable,
+        cluster: ClusterId,
+        vault: &VaultId,
+        need: Need<'_>,
+    ) -> Result<(), CoreError> {
+        let mut rows = self.store.base_snapshots(&cluster).await?;
+        rows.retain(|row| row.vault == *vault);
+        if !rows.is_empty() {
+            let mut old_bases = if rows.len() > 1 { self.old_bases(&cluster).await? } else { Vec::new() };
+            old_bases.retain(|row| row.vault == *vault);
+
+            let (timelines, segment_bytes) = if matches!(need, Need::Log(_)) || self.has_open_data_loss(&cluster).await
+            {
+                rows.clone_from(&old_bases);
+                (Vec::new(), self.segment_bytes_of(&cluster, &old_bases).await?)
+            } else {
+                let (timelines, sizes): (Vec<_>, Vec<u64>) =
+                    self.store.log_timelines_in(&cluster, vault).await?.into_iter().unzip();
+                (timelines, sizes.iter().sum())
+            };
+            found.logs.push(YieldingLog { cluster: cluster.clone(), old_bases, timelines, segment_bytes });
+        }
+        if let Need::Snapshot(due) = need {
+            for schedule in self.store.schedules_of_cluster(&cluster).await? {
+                rows.extend(self.expired_snapshots(&schedule, due == Some(&schedule.id)).await?);
+            }
+        }
+
+        rows.retain(|row| row.vault == *vault && row.is_good() && !row.protected);
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let kept = self.kept_snapshots(&cluster).await?;
+        let mut tx = self.store.begin().await?;
+        for row in rows {
+            let keep = kept.get(&row.id).cloned();
+            let stays = matches!((&keep, need), (Some(Keep::Newest), _) | (Some(Keep::Held { .. }), Need::Log(_)));
+            if !stays && tx.unfinished_operation_referencing(row.id.as_str()).await?.is_none() {
+                found.snapshots.push((keep, row));
+            }
+        }
+        Ok(tx.rollback().await?)
     }
 }

@@ -1,5 +1,9 @@
 //! Whether a new cluster gets a continuous backup, and how large its log may grow.
 
+use super::BaseSnapshot;
+use crate::backups::snapshots::Snapshot;
+use crate::time::Timestamp;
+
 pub const DEFAULT_MAX_LOG_MIB: u32 = 4096;
 /// A smaller log frees too little space to be worth deleting.
 const MIN_DISK_LIMIT_BYTES: u64 = 256 << 20;
@@ -40,9 +44,41 @@ pub fn log_size_limit(max_log_mib: u32, log_bytes: u64, free_disk_bytes: Option<
     on_disk.min(u64::from(max_log_mib) << 20)
 }
 
+/// The size of those `bases` (oldest first) that count toward the size limit. The last two of the current timeline do
+/// not count, or the window of a database that is larger than the limit would end with each new base snapshot.
+pub fn counted_base_bytes(bases: &[Snapshot], now: Timestamp) -> u64 {
+    let mut usable = bases.iter().rev().filter_map(BaseSnapshot::of).filter(|base| base.usable);
+    let newest = usable.next();
+    let previous = usable.next().filter(|base| newest.as_ref().is_some_and(|newest| newest.timeline == base.timeline));
+
+    let is_exempt = |row: &Snapshot| {
+        row.protected || row.active_hold(now).is_some() || newest.iter().chain(&previous).any(|base| base.id == row.id)
+    };
+    bases.iter().filter(|row| row.is_good() && !is_exempt(row)).map(|row| row.bytes.0).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backups::snapshots::{SnapshotOrigin, SnapshotState};
+    use crate::ids::{SnapshotId, TimelineId};
+    use crate::json_u64::JsonU64;
+
+    #[test]
+    fn base_snapshots_count_unless_the_current_window_or_a_protection_needs_them() {
+        let base = |bytes: u8, timeline: u8| Snapshot {
+            id: SnapshotId::from_random([bytes; 10]),
+            bytes: JsonU64(bytes.into()),
+            origin: SnapshotOrigin::Continuous { timeline: TimelineId::from_random([timeline; 10]) },
+            ..crate::fixtures::snapshot()
+        };
+        let counted = |bases: &[Snapshot]| counted_base_bytes(bases, Timestamp(0));
+
+        assert_eq!(counted(&[base(1, 1), base(2, 1), base(4, 1)]), 1);
+        assert_eq!(counted(&[base(1, 1), base(2, 2), base(4, 3)]), 3);
+        assert_eq!(counted(&[Snapshot { protected: true, ..base(1, 1) }, base(2, 2), base(4, 3)]), 2);
+        assert_eq!(counted(&[base(1, 1), base(2, 2), Snapshot { state: SnapshotState::Failed, ..base(4, 3) }]), 1);
+    }
 
     #[test]
     fn log_is_limited_by_its_setting_and_by_half_of_the_space_that_it_could_take() {
