@@ -215,7 +215,7 @@ fn build_plan(
             plan.checks = preview.checks();
             // Report skipped keys as warnings instead of check verdicts. Verdicts are part of the plan's digest, so a
             // key that changed after the review would invalidate the plan.
-            for action in [RevertAction::SkipChanged, RevertAction::SkipLeased] {
+            for action in [RevertAction::SkipChanged, RevertAction::SkipLeased, RevertAction::SkipTransient] {
                 if let Some((count, _)) = preview.actions.get(&action) {
                     let count = format_thousands(*count);
                     plan.warnings.push(Warning::Cost(format!(

@@ -86,6 +86,7 @@ async fn deleted_keys_return_from_the_log_with_their_last_values_and_other_write
     let plan = plan_undo(&fixture, (from, to), true).await;
     assert_mentions(&plan, "Source: the continuous backup, recorded until");
     assert_eq!(earlier_backup_verdict(&plan), None);
+    assert_mentions(&plan, r"to skip (created and deleted in the range):\n/app/job");
     run_to_completion(&fixture, &plan).await;
     assert_eq!(all_keys(&fixture).await, "/app/a=2 /app/a2=created /app/b=kept");
     fixture.console.stop().await;
