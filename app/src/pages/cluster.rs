@@ -348,9 +348,10 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
         let losses = losses.get().unwrap_or_default();
         Vec::from_iter(choices.into_iter().filter(|(loss, _)| losses.contains(loss)))
     };
+    let cluster = StoredValue::new(id.clone());
     Effect::new(move |_| {
         if open.get() {
-            let id = view.with_untracked(|v| v.id.clone());
+            let id = cluster.get_value();
             task.load(losses, move || rpc::clusters::credential_losses(id));
         }
     });
@@ -376,6 +377,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
         <ConfirmDialog open=open title=title confirm_label="Remove from console" task=task disabled=is_incomplete on_confirm=remove>
             <p>"The console stops monitoring this cluster. Hosts, members and data are not changed."</p>
             <p>"Its CA key and access restrictions stay with its snapshots, and return if you adopt it again."</p>
+            {crate::pages::backups::log_expiry_notice(cluster.get_value(), open)}
             {move || required().into_iter().map(loss_field).collect_view()}
             <p>"To confirm, type "<strong translate="no">{move || name.get()}</strong>"."</p>
             <Field label="Name" name="forget_name" value=typed_name/>

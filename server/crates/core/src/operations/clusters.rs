@@ -127,6 +127,7 @@ impl Operations {
             let detail = format!("{messages} To remove the cluster anyway, accept the loss (accept={names}).");
             return Err(Problem::new(ProblemKind::Conflict, title).with_detail(detail).into());
         }
+        self.backups.detach_log(&mut tx, id).await?;
         tx.delete_cluster(id).await.map_err(|error| match error {
             StoreError::Locked { holder: operation, .. } => CoreError::conflict(format!(
                 "Operation {operation} is in progress on {}; wait for it to finish",
