@@ -62,7 +62,7 @@ impl Content {
                  cluster.finding_settings cluster.forget cluster.labels cluster.managed_by cluster.member_host
                  cluster.rename cluster.take_over_snapshots
                  continuous_backup.disable continuous_backup.discard continuous_backup.enable continuous_backup.move
-                 defrag_schedule.delete defrag_schedule.set drill.cancel maintenance.begin maintenance.end
+                 defrag_schedule.delete defrag_schedule.set drill.cancel log.delete log.detach maintenance.begin maintenance.end
                  operation.cancel operation.hand_over operation.plan operation.proceed operation.retry operation.skip
                  operation.start operation.stuck operation.suspend operation.undo
                  schedule.create schedule.delete schedule.edit
