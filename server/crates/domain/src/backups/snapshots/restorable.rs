@@ -50,7 +50,8 @@ impl Snapshot {
     /// Whether restoring `source` discards writes that this snapshot contains.
     pub fn is_discarded_by(&self, source: &Self) -> bool {
         let is_other_history = source.cluster != self.cluster || source.origin == super::SnapshotOrigin::Upload;
-        let is_later = source.taken_at().is_some_and(|at| self.at > at) || self.revision > source.revision;
+        // A built snapshot has no time, and a history that started over has low revisions.
+        let is_later = source.taken_at().map_or(self.after_loss, |at| self.at > at) || self.revision > source.revision;
         self.id != source.id && self.origin.is_from_member() && (is_other_history || is_later)
     }
 }
@@ -118,7 +119,9 @@ mod tests {
         assert_eq!(discarded(taken(2, 20)), [false, false, true, true]);
 
         let origin = SnapshotOrigin::PointInTime { guessed_lease_ttls: None };
-        assert_eq!(discarded(Snapshot { origin, ..taken(9, 20) }), [false, false, false, true]);
+        let built = Snapshot { origin, ..taken(9, 20) };
+        assert!(Snapshot { after_loss: true, ..taken(5, 1) }.is_discarded_by(&built));
+        assert_eq!(discarded(built), [false, false, false, true]);
         assert_eq!(discarded(Snapshot { origin: SnapshotOrigin::Upload, ..taken(9, 99) }), [true; 4]);
         assert_eq!(discarded(Snapshot { cluster: Some(ClusterId::from_random([77; 10])), ..taken(9, 99) }), [true; 4]);
     }
