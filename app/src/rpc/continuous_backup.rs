@@ -1,6 +1,7 @@
 //! Continuous backup, point-in-time snapshots and recorded changes.
 
 use super::wire::calls;
+use quorate_domain::backups::good_data::GoodData;
 use quorate_domain::backups::{continuous, snapshots};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::TimelineId;
@@ -23,6 +24,8 @@ calls! {
         settings: continuous::ContinuousBackupSettings,
         version: EditVersion,
     ) -> continuous::ContinuousBackup;
+
+    viewer fn newest_good_data(cluster: ClusterId) -> GoodData;
 
     admin fn build_point_in_time(cluster: ClusterId, point: continuous::PointInTimeRequest) -> snapshots::Snapshot;
 

@@ -6,12 +6,11 @@
 //! cluster name in the review.
 
 mod member_urls;
-mod recorded;
 mod sources;
 mod survivors;
 mod unreachable_hosts;
 
-use super::restore_fields::{BumpFields, UserFields};
+use super::restore_fields::{BumpFields, NEWEST, UserFields};
 use crate::clock::{Clock, browser_now, sleep};
 use crate::components::RequestTask;
 use crate::components::display::{DataTable, Note, ProblemBox, Tone, text_note, time};
@@ -24,7 +23,7 @@ use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use member_urls::UrlFields;
-use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, SurvivorSummary};
+use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, Survivor, SurvivorSummary};
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
@@ -200,7 +199,7 @@ impl RecoveryWizard {
         let token = self.task.field_error("token");
         let warnings = self.select(|report| report.membership.warnings().collect::<Vec<String>>());
         let warning_note = |text: String| text_note(Tone::Risk, text);
-        let is_snapshot = memo(move || self.source.read().starts_with("snapshot "));
+        let is_snapshot = memo(move || self.source.with(|source| source.starts_with("snapshot ") || source == "log"));
         let inspected_ago = move || self.inspected_at.get().map(time::ago);
         let fields = view! {
             {sources::panel(self)}
@@ -237,7 +236,7 @@ impl RecoveryWizard {
         let unfenced = unfenced.map_err(|error| errors.push(error)).ok();
         let bump = self.bump.bump().map_err(|error| errors.push(error)).ok();
         let (Some(source), Some(unfenced), Some(bump)) = (source, unfenced, bump) else { return Err(errors) };
-        let is_snapshot = matches!(source.source, RecoverySource::Snapshot { .. });
+        let is_snapshot = matches!(source.source, RecoverySource::Snapshot { .. } | RecoverySource::Log);
         let (source, token) = (Some(source.source.clone()), self.token.read_untracked().trim().to_owned());
         let (cluster, excluded_host_ids) = (
             self.cluster.get_value(),
@@ -248,6 +247,7 @@ impl RecoveryWizard {
             &RescueParams {
                 cluster,
                 source,
+                accept_older_data: false,
                 unfenced,
                 excluded: excluded_host_ids,
                 urls: self.urls.urls(),
@@ -263,6 +263,9 @@ impl RecoveryWizard {
     /// The notice that says whether recovery is needed. A way back to quorum also shows during the plan review.
     fn quorum_notice(self) -> AnyView {
         let restart_advice = self.select(|report| report.restart_advice.clone());
+        let replacement = self.select(replacement_path);
+        let replace =
+            move || replacement.get().map(|path| link_button(ButtonVariant::Primary, path, "Restore to a new cluster"));
         let note = move || match restart_advice.get() {
             Some(message) => {
                 let page = self.cluster.with_value(routes::cluster);
@@ -280,10 +283,21 @@ impl RecoveryWizard {
             None => view! {
                 <Note tone=Tone::Bad title="The reachable members cannot form a quorum">
                     <p>"Bring a failed host back if you can. Nothing is lost then."</p>
+                    {replace}
                 </Note>
             }
             .boxed(),
         };
         view! { <div class="wizard-note" role="status">{move || note()}</div> }.boxed()
     }
+}
+
+/// The form that restores the newest data on other hosts, if no host is left for a recovery.
+fn replacement_path(report: &SurvivorSummary) -> Option<String> {
+    let snapshot = report.options.iter().find_map(|option| match &option.source {
+        RecoverySource::Snapshot { snapshot } if option.refused.is_empty() => Some(snapshot),
+        _ => None,
+    })?;
+    (!report.members.iter().any(Survivor::is_reachable))
+        .then(|| format!("{}?data={NEWEST}", routes::restore_new(snapshot)))
 }

@@ -10,11 +10,14 @@ use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::SnapshotId;
 use quorate_domain::backups::before_loss::latest;
+use quorate_domain::backups::good_data::GoodSource;
 use quorate_domain::backups::snapshots::{RevisionBump, Snapshot};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::problem::FieldError;
 
 const MAX_LISTED_SNAPSHOTS: usize = 20;
+/// The value of the option that lets the plan choose the newest good data.
+pub(super) const NEWEST: &str = "newest";
 
 /// The fields for the revision bump.
 #[derive(Clone, Copy)]
@@ -123,20 +126,28 @@ fn parse_bump(mode: &str, number: &str) -> Result<RevisionBump, FieldError> {
 #[derive(Clone, Copy)]
 pub(super) struct SnapshotPicker {
     snapshots: StoredValue<Vec<Snapshot>>,
+    newest: StoredValue<Option<GoodSource>>,
     pub(super) selected: RwSignal<String>,
 }
 
 impl SnapshotPicker {
-    /// Selects the requested snapshot, or else the latest. If that is ambiguous, the user must choose.
-    pub(super) fn new(snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> Self {
+    /// Selects the requested snapshot, or else the `newest` good data, or else the latest snapshot. If that is
+    /// ambiguous, the user must choose.
+    pub(super) fn new(snapshots: Vec<Snapshot>, requested: Option<Snapshot>, newest: Option<GoodSource>) -> Self {
         let (initial, before_loss) = match latest(&snapshots) {
             Ok(latest) => (latest.cloned(), None),
             Err([_, before]) => (None, Some(before.clone())),
         };
         let snapshots = offered_snapshots(snapshots, requested.as_ref().or(before_loss.as_ref()));
-        let initial = requested.or(initial);
-        let selected = initial.map(|snapshot| snapshot.id.to_string()).unwrap_or_default();
-        Self { snapshots: StoredValue::new(snapshots), selected: RwSignal::new(selected) }
+        let selected = match requested {
+            None if newest.is_some() => NEWEST.to_owned(),
+            requested => requested.or(initial).map(|snapshot| snapshot.id.to_string()).unwrap_or_default(),
+        };
+        Self {
+            snapshots: StoredValue::new(snapshots),
+            newest: StoredValue::new(newest),
+            selected: RwSignal::new(selected),
+        }
     }
 
     pub(super) fn is_empty(self) -> bool {
@@ -150,16 +161,24 @@ impl SnapshotPicker {
         })
     }
 
-    /// Returns the selected snapshot's ID, or an error for the field `snapshot`.
-    pub(super) fn id(self) -> Result<SnapshotId, FieldError> {
+    /// Returns the selected snapshot's ID, `None` for the newest good data, or an error for the field `snapshot`.
+    pub(super) fn id(self) -> Result<Option<SnapshotId>, FieldError> {
         let missing = |_| FieldError { field: "snapshot".into(), message: "Select a snapshot".into() };
-        self.selected.get_untracked().parse().map_err(missing)
+        let selected = self.selected.get_untracked();
+        (selected != NEWEST).then(|| selected.parse().map_err(missing)).transpose()
     }
 
     pub(super) fn view(self, task: RequestTask) -> AnyView {
-        let options = self.snapshots.with_value(|snapshots| snapshots.iter().map(snapshot_option).collect());
+        let mut options = Vec::from_iter(self.newest.with_value(|newest| newest.as_ref().map(newest_option)));
+        self.snapshots.with_value(|snapshots| options.extend(snapshots.iter().map(snapshot_option)));
         radio_group("Snapshot", "snapshot", self.selected, options, task.field_error("snapshot"))
     }
+}
+
+fn newest_option(source: &GoodSource) -> RadioOption {
+    let summary = format!(" · rev {} · from {}", format::count(source.revision), source.name());
+    let note = view! { <p class="muted">{time::ago(source.at)}{summary}</p> }.boxed();
+    RadioOption { value: NEWEST.to_owned(), label: "Newest good data".into_any(), note, disabled: false }
 }
 
 /// Returns the usable snapshots, newest first. `requested` is always included, even if it is old or unusable.

@@ -31,19 +31,23 @@ pub(crate) fn RestoreInPlace() -> AnyView {
         async move {
             let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
             let view = rpc::clusters::cluster(id.clone()).await?.view;
+            let good = rpc::continuous_backup::newest_good_data(id.clone()).await?;
+            // Without a loss, the cluster itself has the newest data.
+            let newest = good.sources.into_iter().next().filter(|_| good.is_before_loss);
             let snapshots = rpc::snapshots::list_snapshots(Some(id), Some(SnapshotState::Good), None).await?;
             let requested = match requested {
                 Some(requested) => Some(rpc::snapshots::snapshot(requested).await?),
                 None => None,
             };
-            Ok((view, snapshots, requested))
+            Ok((view, snapshots, requested, newest))
         }
     });
-    load_page("Restore in place", data, |(view, snapshots, requested)| wizard(view, snapshots, requested))
+    load_page("Restore in place", data, |(view, snapshots, requested, newest)| {
+        wizard(view, SnapshotPicker::new(snapshots, requested, newest))
+    })
 }
 
-fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> AnyView {
-    let picker = SnapshotPicker::new(snapshots, requested);
+fn wizard(view: ClusterView, picker: SnapshotPicker) -> AnyView {
     if picker.is_empty() {
         return no_snapshot_view(Some(&view.id));
     }
@@ -91,6 +95,8 @@ impl RestoreForm {
             &RestoreInPlaceParams {
                 cluster: self.cluster.get_value(),
                 snapshot,
+                loss: None,
+                accept_older_data: false,
                 bump,
                 snapshot_users: self.users.snapshot_users.get_untracked(),
                 disable_authentication: self.users.disable_authentication.get_untracked(),

@@ -4,21 +4,22 @@
 //! that form's fields.
 
 use super::install_cluster;
-use super::restore_fields::{BumpFields, UserFields};
-use crate::components::display::{Tone, problem_view, text_note, time};
+use super::restore_fields::{BumpFields, NEWEST, SnapshotPicker, UserFields};
+use crate::components::display::{Tone, problem_view, text_note};
 use crate::components::forms::{RadioOption, radio_group};
 use crate::error::AppError;
 use crate::pages::{load_by_path_id, load_page};
-use crate::wizards::{form_or_review, plan_request};
-use crate::{format, rpc};
+use crate::rpc;
+use crate::wizards::{form_or_review, plan_request, query_param};
 use leptos::prelude::*;
+use quorate_domain::backups::good_data::GoodSource;
 use quorate_domain::backups::snapshots::{RestoreNewParams, RestorePurpose, RevisionBump, Snapshot};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::problem::FieldError;
-use quorate_domain::{Problem, ProblemKind, SnapshotId};
+use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId};
 
 /// The prefix of the install form's field names within `RestoreNewParams`.
 const INSTALL_FIELD_PREFIX: &str = "install.";
@@ -42,21 +43,29 @@ const PURPOSES: [(RestorePurpose, &str, &str, &str); 2] = [
 pub(crate) fn RestoreNew() -> AnyView {
     let data = load_by_path_id("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
-        let scheme = match snapshot.cluster.clone() {
-            Some(source) => Some(rpc::clusters::cluster(source).await?.view.scheme),
-            None => None,
-        };
-        Ok((snapshot, scheme, rpc::hosts::hosts().await?))
+        let (mut scheme, mut newest) = (None, None);
+        if let Some(source) = snapshot.cluster.clone() {
+            scheme = Some(rpc::clusters::cluster(source.clone()).await?.view.scheme);
+            newest = rpc::continuous_backup::newest_good_data(source).await?.sources.pop();
+        }
+        Ok((snapshot, newest, scheme, rpc::hosts::hosts().await?))
     });
-    load_page("Restore to a new cluster", data, |(snapshot, scheme, hosts)| wizard(snapshot, scheme, hosts))
+    load_page("Restore to a new cluster", data, |(snapshot, newest, scheme, hosts)| {
+        wizard(snapshot, newest, scheme, hosts)
+    })
 }
 
-/// `scheme` is that of the snapshot's cluster, if the console manages it.
-fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -> AnyView {
+/// `newest` and `scheme` are those of the snapshot's cluster, if the console manages it.
+fn wizard(snapshot: Snapshot, newest: Option<GoodSource>, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -> AnyView {
     if let Some(reason) = snapshot.unusable_reason() {
         let title = format!("Cannot restore {}", snapshot.name);
         return problem_view(&Problem::new(ProblemKind::Conflict, title).with_detail(reason));
     }
+    // A new cluster gets the snapshot's etcd version.
+    let listed = Snapshot { too_new_for: None, ..snapshot.clone() };
+    let requested = (query_param("data") != NEWEST).then(|| listed.clone());
+    let newest = newest.filter(|newest| newest.timeline.is_some() || newest.snapshot.id != snapshot.id);
+    let picker = SnapshotPicker::new(vec![listed], requested, newest);
     let (form, bump) = (install_cluster::InstallForm::new(hosts, snapshot.version), BumpFields::new());
     form.name.set(suggested_name(&snapshot.cluster_name));
     if let Some(scheme) = scheme {
@@ -64,9 +73,9 @@ fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -
     }
     let purpose = RwSignal::new(String::new());
     let (users, plan) = (UserFields::default(), RwSignal::new(None::<PlanView>));
-    let id = snapshot.id.clone();
+    let source = snapshot.cluster.clone();
     let submit = Callback::new(move |()| {
-        let request = restore_request(&id, bump, &purpose.get_untracked(), users, form);
+        let request = restore_request(picker, source.as_ref(), bump, &purpose.get_untracked(), users, form);
         form.task.run(move || async move {
             let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
             let response = rpc::operations::plan(request)
@@ -78,7 +87,7 @@ fn wizard(snapshot: Snapshot, scheme: Option<Scheme>, hosts: Vec<HostSummary>) -
         });
     });
     form_or_review(plan, "Restore", move || {
-        install_cluster::view(form, snapshot_section(&snapshot, bump, purpose, users, form), submit)
+        install_cluster::view(form, snapshot_section(&snapshot, picker, bump, purpose, users, form), submit)
     })
 }
 
@@ -88,12 +97,14 @@ fn suggested_name(original: &str) -> String {
 }
 
 fn restore_request(
-    snapshot: &SnapshotId,
+    picker: SnapshotPicker,
+    source: Option<&ClusterId>,
     bump: BumpFields,
     purpose: &str,
     users: UserFields,
     form: install_cluster::InstallForm,
 ) -> Result<PlanRequest, Vec<FieldError>> {
+    let snapshot = picker.id().map_err(|error| vec![error])?;
     let mut field_errors = Vec::new();
     let purpose = PURPOSES.into_iter().find(|(_, value, ..)| *value == purpose).map(|(purpose, ..)| purpose);
     if purpose.is_none() {
@@ -108,7 +119,9 @@ fn restore_request(
             plan_request(
                 OperationKind::RestoreNew,
                 &RestoreNewParams {
-                    snapshot: snapshot.clone(),
+                    from: source.filter(|_| snapshot.is_none()).cloned(),
+                    snapshot,
+                    accept_older_data: false,
                     bump,
                     purpose,
                     new_ca: false,
@@ -136,13 +149,16 @@ fn strip_install_prefix(mut problem: Problem) -> Problem {
 /// The snapshot summary, the purpose and the revision bump fields.
 fn snapshot_section(
     snapshot: &Snapshot,
+    picker: SnapshotPicker,
     bump: BumpFields,
     purpose: RwSignal<String>,
     users: UserFields,
     form: install_cluster::InstallForm,
 ) -> AnyView {
-    let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
-    let version = snapshot.version.map(|version| format!(" · etcd {version}"));
+    let loss = move || {
+        let period = picker.snapshot()?.describe_data_loss_period();
+        Some(view! { <p>{format!("The new cluster does not contain data written {period}.")}</p> }.into_any())
+    };
     let original_note = (!snapshot.cluster_name.is_empty()).then(|| {
         let name = &snapshot.cluster_name;
         format!(
@@ -159,9 +175,8 @@ fn snapshot_section(
     view! {
         <section class="panel" aria-label="Snapshot">
             <h2>"Snapshot"</h2>
-            <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
-            <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
-            <p>{format!("The new cluster does not contain data written {}.", snapshot.describe_data_loss_period())}</p>
+            {picker.view(form.task)}
+            {loss}
             {original_note.map(|text| text_note(Tone::Info, text))}
         </section>
         <section class="panel" aria-label="Purpose">

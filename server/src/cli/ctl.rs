@@ -118,7 +118,8 @@ enum CtlCommand {
     Restore {
         cluster: String,
         /// Name or ID of the snapshot, or `latest` for the newest usable snapshot taken from a member
-        snapshot: String,
+        /// [default after a loss of data: the newest good data, from a snapshot or the continuous backup]
+        snapshot: Option<String>,
         #[command(flatten)]
         change: ChangeArgs,
     },

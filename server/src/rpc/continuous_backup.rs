@@ -5,6 +5,7 @@ use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::continuous_backup::{Calls, ContinuousBackupPage};
 use quorate_core::act;
+use quorate_domain::backups::good_data::GoodData;
 use quorate_domain::backups::{continuous, snapshots};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::TimelineId;
@@ -30,6 +31,11 @@ impl Calls for RequestContext {
         let _lock = self.begin_edit(Object::ContinuousBackup(cluster.clone()), &version).await?;
         let permit = self.authorize_in::<act::ManageSnapshots>(Scope::Cluster(cluster)).await?;
         Ok(self.console.backups.set_continuous_backup(&permit, settings).await?)
+    }
+
+    async fn newest_good_data(&self, cluster: ClusterId) -> Result<GoodData, Problem> {
+        let permit = self.authorize_in::<act::ViewSnapshots>(Scope::Cluster(cluster)).await?;
+        Ok(self.console.backups.newest_good_data(&permit).await?)
     }
 
     async fn build_point_in_time(

@@ -1,10 +1,10 @@
-//! The choice of a recovery source: surviving data, the cluster's snapshots, an uploaded snapshot or another cluster's
+//! The choice of a recovery source: surviving data, the cluster's backups, an uploaded snapshot or another cluster's
 //! snapshot.
 //!
 //! Each option shows its data loss, and an unavailable option shows the reason. The list is rendered again only when
 //! its options change, not on every inspection.
 
-use super::{RecoveryWizard, recorded};
+use super::RecoveryWizard;
 use crate::components::RequestTask;
 use crate::components::display::{ProblemBox, Tone, text_note};
 use crate::components::forms::{Button, RadioOption, Select, radio_group};
@@ -25,6 +25,7 @@ pub(super) fn source_value(source: &RecoverySource) -> String {
         RecoverySource::Survivor { host } => format!("survivor {host}"),
         RecoverySource::Database { host } => format!("database {host}"),
         RecoverySource::Snapshot { snapshot } => format!("snapshot {snapshot}"),
+        RecoverySource::Log => "log".to_owned(),
     }
 }
 
@@ -33,6 +34,7 @@ fn source_label(option: &RecoveryOption) -> String {
         RecoverySource::Survivor { .. } => format!("Database and WAL of {}", option.from),
         RecoverySource::Database { .. } => format!("Database of {} without WAL", option.from),
         RecoverySource::Snapshot { .. } => format!("Snapshot {}", option.from),
+        RecoverySource::Log => format!("Continuous backup up to {}", option.from),
     }
 }
 
@@ -159,7 +161,6 @@ pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
         <section class="panel" aria-label="Recovery source">
             <h2>"Recovery source"</h2>
             {move || recommended()}
-            {recorded::offer(wizard)}
             <details open=move || expanded.get()>
                 <summary>"Other recovery options"</summary>
                 {move || alternatives()}

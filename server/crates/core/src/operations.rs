@@ -160,6 +160,12 @@ impl Operations {
         self.keys.check_key_permissions(permit.actor(), &params).await?;
         self.authorize_references(permit, cluster.as_ref(), params.references()).await?;
         self.authorize_leftovers(permit, &params).await?;
+        if let quorate_domain::operations::OperationParams::RestoreNew(params) = &params
+            && let Some(source) = &params.from
+        {
+            self.auth.permit::<act::ReadSnapshots>(permit.actor(), scope_of(Some(source))).await?;
+            self.clusters.load_cluster_record(source).await?;
+        }
         Ok(params)
     }
 

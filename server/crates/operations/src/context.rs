@@ -6,6 +6,7 @@ use crate::error::CallError;
 use crate::file_set::ProvenSet;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection, RecordingObstacle};
+use quorate_domain::backups::good_data::Catalog;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
@@ -14,6 +15,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
+use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::diagnosis::Trial;
@@ -215,6 +217,17 @@ pub trait SnapshotStore: Send + Sync {
     /// The snapshots that quorum recovery can use, newest first. Uploaded snapshots come last, because their age is
     /// unknown.
     async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
+
+    /// The backups from which the newest good data is chosen.
+    async fn catalog(&self, cluster: &ClusterId) -> Result<Catalog, CallError> {
+        let snapshots = self.usable_snapshots(cluster).await.map_err(CallError::console)?;
+        Ok(Catalog { snapshots, ..Catalog::default() })
+    }
+
+    /// Returns the snapshot of a revision of the log. A repeated call returns the same snapshot.
+    async fn recorded_snapshot(&self, _: &ClusterId, _: &TimelineId, _revision: u64) -> Result<SnapshotId, CallError> {
+        Err("there is no continuous backup".into())
+    }
 
     /// Downloads a snapshot from backup storage to a local file, decrypts it and verifies its digest. Idempotent. The
     /// caller removes the file.

@@ -7,6 +7,7 @@ pub(crate) mod etcdutl;
 pub(crate) mod inspect;
 mod member_checks;
 pub(crate) mod settings;
+pub(crate) mod source;
 mod steps;
 mod v2;
 mod watchers;

@@ -45,7 +45,9 @@ pub(super) async fn resolve(client: &Client, kind: OperationKind, params: &mut V
     for (path, text) in fields {
         *text = match (path.as_str(), &view) {
             ("cluster", Some(view)) => view.id.to_string(),
-            ("from", _) if kind == OperationKind::CopyKeys => cluster(client, text).await?.id.to_string(),
+            ("from", _) if matches!(kind, OperationKind::CopyKeys | OperationKind::RestoreNew) => {
+                cluster(client, text).await?.id.to_string()
+            }
             // These kinds take names, because stopped members have no known ID.
             ("member" | "members", Some(view))
                 if !matches!(kind, OperationKind::StartMembers | OperationKind::RevertChange) =>

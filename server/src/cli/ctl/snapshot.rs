@@ -111,7 +111,7 @@ pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &
                  and {} is the newest.",
                 view.name, before.name, after.name
             ))
-            .with_hint("Name the snapshot.")
+            .with_hint("Name the snapshot, or omit it to restore the newest data from before a finding data_lost.")
         })?;
         return newest.map(|snapshot| snapshot.id.clone()).ok_or_else(|| {
             Failure::error(format!("Cluster {} has no usable snapshot that was taken from a member.", view.name))

@@ -4,6 +4,7 @@
 
 mod changes;
 mod conversion;
+mod good_data;
 mod key_log;
 mod lease_ttls;
 mod listing;
@@ -66,6 +67,7 @@ struct SharedRecorderState {
     retention: tokio::sync::Mutex<()>,
     /// Locked for reading while files are fetched. Retention waits for these readers before it deletes files.
     files: RwLock<()>,
+    recorded_snapshot: tokio::sync::Mutex<Option<good_data::Build>>,
     key_base: tokio::sync::Mutex<key_log::CachedBase>,
     history: tokio::sync::Mutex<Option<changes::CachedHistory>>,
     /// The last snapshot whose history was too short for a request, and its oldest revision.

@@ -6,12 +6,10 @@ use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use futures::{StreamExt, stream};
 use quorate_domain::backups::before_loss::BackupsBeforeLoss;
-use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::clusters::expected::{DataLoss, Expected};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::Finding;
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
-use quorate_store::SnapshotFilter;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -56,17 +54,17 @@ impl Backups {
     /// The cluster's open losses of data, each with the backups that have that data.
     pub(crate) async fn data_losses(&self, id: &ClusterId) -> Result<Vec<(DataLoss, BackupsBeforeLoss)>, CoreError> {
         let mut losses = self.clusters.expected(id, Expected::losses).data_losses;
-        let Some(first) = losses.iter().map(|(loss, _)| loss.before.at).min() else { return Ok(losses) };
+        if losses.is_empty() {
+            return Ok(losses);
+        }
 
-        let filter =
-            SnapshotFilter { cluster: Some(id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
-        let (snapshots, windows) = (self.store.snapshots(&filter, u32::MAX).await?, self.restore_windows(id).await?);
+        let catalog = self.catalog(id).await?;
         for (loss, backups) in &mut losses {
-            let vault = match BackupsBeforeLoss::new(loss, first, &snapshots, &windows, &[]).snapshot {
+            let vault = match BackupsBeforeLoss::new(loss, &catalog, &[]).snapshot {
                 Some(snapshot) => Some(self.vault_row(&snapshot.vault).await?.vault),
                 None => None,
             };
-            *backups = BackupsBeforeLoss::new(loss, first, &snapshots, &windows, vault.as_slice());
+            *backups = BackupsBeforeLoss::new(loss, &catalog, vault.as_slice());
         }
         Ok(losses)
     }

@@ -5,6 +5,7 @@ use crate::keys::KEY_FILE_RETENTION_MILLIS;
 use crate::operations::Operations;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection, RecordingObstacle};
+use quorate_domain::backups::good_data::Catalog;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
 use quorate_domain::clusters::baseline::{Baseline, Moment};
@@ -13,6 +14,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
+use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyFile};
 use quorate_domain::operations::cleanup::Leftovers;
@@ -355,6 +357,20 @@ impl SnapshotStore for ConsoleInventory {
         snapshots.sort_by_key(|row| (row.discarded, !row.can_be_latest(), row.after_loss, row.taken_at().is_none()));
         snapshots.truncate(MAX_SNAPSHOTS_OFFERED);
         Ok(snapshots)
+    }
+
+    async fn catalog(&self, cluster: &ClusterId) -> Result<Catalog, CallError> {
+        self.0.backups.wait_for_recorder_flush(cluster).await;
+        self.0.backups.catalog(cluster).await.map_err(CallError::console)
+    }
+
+    async fn recorded_snapshot(
+        &self,
+        cluster: &ClusterId,
+        timeline: &TimelineId,
+        revision: u64,
+    ) -> Result<SnapshotId, CallError> {
+        Ok(self.0.backups.recorded_snapshot(cluster, timeline, revision).await?)
     }
 
     async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), CallError> {

@@ -52,7 +52,7 @@ impl Fixture {
         self.losses().await;
     }
 
-    async fn wait_for_loss(&self, code: Code) -> Finding {
+    pub async fn wait_for_loss(&self, code: Code) -> Finding {
         until_some(SETTLE_TIMEOUT, code.name(), async || self.losses().await.into_iter().find(|loss| loss.code == code))
             .await
     }
@@ -67,7 +67,7 @@ impl Fixture {
         self.console.clusters.cluster(&self.permit().await).await.unwrap()
     }
 
-    async fn wipe(&mut self) {
+    pub async fn wipe(&mut self) {
         let member = self.etcd.member_mut(0);
         member.kill();
         std::fs::remove_dir_all(member.data_dir()).unwrap();

@@ -7,6 +7,7 @@ mod key_history;
 mod large_revisions;
 mod leases;
 mod limits;
+mod newest_data;
 mod timelines;
 mod unattached_logs;
 mod undo_sources;

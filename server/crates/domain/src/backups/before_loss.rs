@@ -1,10 +1,9 @@
 //! The backups from before a loss of data, which retention keeps and the finding offers.
 
-use super::continuous::RestoreWindow;
+use super::good_data::Catalog;
 use super::snapshots::{Snapshot, Vault, VaultLocation};
 use crate::Timestamp;
 use crate::clusters::expected::{DataLoss, DataLossKind};
-use crate::ids::TimelineId;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -12,9 +11,9 @@ pub struct BackupsBeforeLoss {
     pub snapshot: Option<Snapshot>,
     /// What could delete the snapshot, or fail because it is kept.
     pub threat: Option<String>,
-    /// The timeline of the continuous backup that has the last intact revision.
-    pub timeline: Option<TimelineId>,
-    /// Whether that timeline also has the deletions.
+    /// The last good revision of the continuous backup, if it is ahead of every snapshot.
+    pub recorded_revision: Option<u64>,
+    /// Whether the continuous backup has the keys before the deletions, and the deletions.
     pub can_undo: bool,
 }
 
@@ -54,26 +53,18 @@ pub fn latest(snapshots: &[Snapshot]) -> Result<Option<&Snapshot>, [&Snapshot; 2
 }
 
 impl BackupsBeforeLoss {
-    /// `snapshots` are sorted newest first, and `windows` oldest first. `first` is the time before the first open loss.
-    pub fn new(
-        loss: &DataLoss,
-        first: Timestamp,
-        snapshots: &[Snapshot],
-        windows: &[RestoreWindow],
-        vaults: &[Vault],
-    ) -> Self {
-        // The data of a later loss is only in the snapshots from after the first.
-        let has_data = |row: &Snapshot| row.at <= loss.before.at && (!row.after_loss || row.at > first);
-        let snapshot = snapshots.iter().find(|row| row.counts_as_backup() && has_data(row));
+    pub fn new(loss: &DataLoss, catalog: &Catalog, vaults: &[Vault]) -> Self {
+        let sources = catalog.before(Some(loss)).sources;
+        let snapshots = sources.iter().filter(|source| source.timeline.is_none());
+        let snapshot = snapshots.map(|source| &source.snapshot).find(|row| row.counts_as_backup());
         let vault = snapshot.and_then(|snapshot| vaults.iter().find(|vault| vault.id == snapshot.vault));
 
         // A new history reuses the revisions, so the time selects the window.
-        let window = windows.iter().rfind(|window| window.from_time <= loss.before.at);
-        let window = window.filter(|window| window.to_revision.0 >= loss.before.revision);
+        let window = catalog.windows.iter().rfind(|window| window.from_time <= loss.before.at);
         Self {
             snapshot: snapshot.cloned(),
             threat: snapshot.zip(vault).and_then(|(snapshot, vault)| threat(snapshot, vault)),
-            timeline: window.map(|window| window.timeline.clone()),
+            recorded_revision: sources.first().filter(|newest| newest.timeline.is_some()).map(|log| log.revision),
             can_undo: loss.kind == DataLossKind::Deleted
                 && window.is_some_and(|window| window.to_revision.0 >= loss.after.revision),
         }
@@ -94,6 +85,8 @@ fn threat(snapshot: &Snapshot, vault: &Vault) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backups::continuous::RestoreWindow;
+    use crate::backups::good_data::tests as examples;
     use crate::backups::snapshots::{ContentSummary, SnapshotOrigin};
     use crate::clusters::expected::KeyCount;
     use crate::json_u64::JsonU64;
@@ -149,7 +142,12 @@ mod tests {
         let kept = last_before_each(&Vec::from_iter(&all), &[Timestamp(1), Timestamp(2)]);
         assert_eq!(Vec::from_iter(kept.iter().map(|snapshot| snapshot.at.0)), [1, 1, 2, 1]);
 
-        let offered = |first| BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), Timestamp(first), &all, &[], &[]);
+        let offered = |first| {
+            let (loss, mut earlier) = (loss(DataLossKind::Replaced), loss(DataLossKind::Replaced));
+            earlier.before.at = Timestamp(first);
+            let catalog = Catalog { snapshots: all.to_vec(), losses: vec![earlier], ..Catalog::default() };
+            BackupsBeforeLoss::new(&loss, &catalog, &[])
+        };
         assert_eq!([1, 2].map(|first| offered(first).snapshot.unwrap().at.0), [2, 1]);
     }
 
@@ -168,29 +166,40 @@ mod tests {
     fn undo_needs_a_log_that_reaches_from_before_the_deletion_to_its_end() {
         let offer = |kind, from: i64, to: u64| {
             let window = RestoreWindow {
-                timeline: TimelineId::from_random([1; 10]),
+                timeline: examples::timeline(1),
                 from_revision: JsonU64(1),
                 to_revision: JsonU64(to),
                 from_time: Timestamp(from),
                 to_time: Timestamp(9),
             };
-            let backups = BackupsBeforeLoss::new(&loss(kind), Timestamp(2), &snapshots(), &[window], &[]);
+            let catalog = Catalog { snapshots: snapshots().into(), windows: vec![window], ..Catalog::default() };
+            let backups = BackupsBeforeLoss::new(&loss(kind), &catalog, &[]);
             assert_eq!(backups.snapshot.unwrap().at, Timestamp(2));
-            (backups.timeline.is_some(), backups.can_undo)
+            backups.can_undo
         };
 
-        assert_eq!(offer(DataLossKind::Deleted, 2, 30), (true, true));
-        assert_eq!(offer(DataLossKind::Deleted, 2, 20), (true, false));
-        assert_eq!(offer(DataLossKind::Deleted, 2, 19), (false, false));
-        assert_eq!(offer(DataLossKind::Deleted, 3, 30), (false, false));
-        assert_eq!(offer(DataLossKind::Replaced, 2, 30), (true, false));
+        assert!(offer(DataLossKind::Deleted, 2, 30));
+        assert!(!offer(DataLossKind::Deleted, 2, 29));
+        assert!(!offer(DataLossKind::Deleted, 3, 30));
+        assert!(!offer(DataLossKind::Replaced, 2, 30));
+    }
+
+    #[test]
+    fn log_is_offered_if_it_has_more_than_the_last_snapshot() {
+        let offered = |intact_revision| {
+            let loss = examples::loss(DataLossKind::Replaced, (9, intact_revision), (11, 1));
+            BackupsBeforeLoss::new(&loss, &examples::recorded(), &[]).recorded_revision
+        };
+        // The log can end after or before the last comparison.
+        assert_eq!([90, 110].map(offered), [Some(100); 2]);
     }
 
     #[test]
     fn full_storage_is_named_as_a_threat() {
         let threat = |budget| {
             let vault = Vault { budget: Some(JsonU64(budget)), used: JsonU64(40), ..fixtures::vault() };
-            BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), Timestamp(2), &snapshots(), &[], &[vault]).threat
+            let catalog = Catalog { snapshots: snapshots().into(), ..Catalog::default() };
+            BackupsBeforeLoss::new(&loss(DataLossKind::Replaced), &catalog, &[vault]).threat
         };
 
         assert_eq!(threat(50), None);

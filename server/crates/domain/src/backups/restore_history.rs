@@ -1,6 +1,6 @@
 //! The restores, quorum recoveries and reverts of a cluster. They tell skipped revision numbers from writes.
 
-use super::continuous::{LogGap, RecorderPosition};
+use super::continuous::{LogGap, RecorderPosition, RestoreWindow};
 use crate::time::Timestamp;
 use std::ops::Range;
 
@@ -55,6 +55,16 @@ impl RestoreHistory {
             resumed_at_once = at.since(restore.ended_at) <= RESUME_MILLIS;
         }
         gap(covered, revision).filter(|_| !resumed_at_once)
+    }
+
+    /// The revision after which the later restores have discarded the writes of `window`.
+    pub fn last_kept_revision(&self, window: &RestoreWindow) -> u64 {
+        let is_reverted =
+            |restore: &PastRestore| self.0.iter().any(|other| other.reverted.as_ref() == Some(&restore.token));
+        let later = self.0.iter().filter(|restore| restore.ended_at > window.to_time && !is_reverted(restore));
+        // The timeline that follows a restore can begin and end before the operation does.
+        let sources = later.map(|restore| restore.bump.start).filter(|source| *source >= window.from_revision.0);
+        sources.min().unwrap_or(u64::MAX)
     }
 
     /// The bumps that the current data went through, in ascending order.

@@ -30,7 +30,8 @@ pub use revision_bump::{calculate_bump, samples_since_last_restore};
 pub use schedule::{NewSchedule, NextRun, Schedule, default_drill_cron};
 pub use survivors::{
     LogPosition, MembershipDifference, RecoveryOption, ReturnedMember, SourceLog, SurvivingData, Survivor,
-    SurvivorState, SurvivorSummary, WalCommit, WalState, rank_survivors, recovery_options, restart_advice,
+    SurvivorState, SurvivorSummary, WalCommit, WalState, backups_ahead, rank_survivors, recovery_options,
+    restart_advice,
 };
 pub use vault::{BackupSettings, DefaultVault, Encryption, NewVault, S3Credentials, StorageScan, Vault, VaultLocation};
 

@@ -81,6 +81,14 @@ pub const V2_KEYS: Acceptance = Acceptance {
     label: "Continue without the v2 keys",
 };
 
+pub const OLDER_DATA: Acceptance = Acceptance {
+    kinds: &[Kind::RestoreInPlace, Kind::RescueCluster, Kind::RestoreNew],
+    check: "newest_data",
+    verdict: Verdict::Fail,
+    parameter: "accept_older_data",
+    label: "Continue with the older data",
+};
+
 pub const NEW_CA: Acceptance = Acceptance {
     kinds: &[Kind::RestoreNew],
     check: "new_ca",
@@ -164,6 +172,7 @@ const ALL: &[Acceptance] = &[
     MISSING_DISK,
     UNSAFE_DISK,
     V2_KEYS,
+    OLDER_DATA,
     NEW_CA,
     PATRONI_WAIT,
     PATRONI_OUTAGE,

@@ -409,14 +409,14 @@ impl OperationParams {
             Self::MoveMembers(params) => (hosts_of(&params.members), None),
             Self::RebootHosts(params) => (params.hosts.iter().collect(), None),
             Self::ReplaceMember(params) => (vec![&params.replacement.host], None),
-            Self::RestoreInPlace(params) => (Vec::new(), Some(&params.snapshot)),
-            Self::RestoreNew(params) => (hosts_of(&params.install.members), Some(&params.snapshot)),
+            Self::RestoreInPlace(params) => (Vec::new(), params.snapshot.as_ref()),
+            Self::RestoreNew(params) => (hosts_of(&params.install.members), params.snapshot.as_ref()),
             Self::UndoChanges(params) => (Vec::new(), params.snapshot.as_ref()),
             Self::RescueCluster(params) => {
                 let (source, snapshot) = match &params.source {
                     Some(RecoverySource::Survivor { host } | RecoverySource::Database { host }) => (Some(host), None),
                     Some(RecoverySource::Snapshot { snapshot }) => (None, Some(snapshot)),
-                    None => (None, None),
+                    Some(RecoverySource::Log) | None => (None, None),
                 };
                 (params.unfenced.iter().chain(&params.excluded).chain(source).collect(), snapshot)
             }

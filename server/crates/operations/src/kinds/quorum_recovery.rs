@@ -16,6 +16,7 @@ use crate::provision::login;
 use crate::rescue::RecoveryEtcd;
 use crate::restoring::inspect::{HostInspection, MemberHost};
 use crate::restoring::settings::open_and_loopback_only_configs;
+use crate::restoring::source::Search;
 use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config_check,
 };
@@ -24,8 +25,9 @@ use crate::steps::binaries::Release;
 use crate::steps::restore::processing_timeout_seconds;
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
+use quorate_domain::backups::good_data::{Catalog, GoodSource};
 use quorate_domain::backups::snapshots::{
-    RecoverySource, RescueParams, Snapshot, SourceLog, SurvivingData, Survivor, SurvivorState,
+    RecoverySource, RescueParams, Snapshot, SourceLog, SurvivingData, Survivor, SurvivorState, backups_ahead,
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::restored_auth::AuthChoice;
@@ -56,10 +58,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     }
     let mut report = inspect::inspect_survivors(planner, &record, &params.token, &params.unfenced).await?;
     Box::pin(restoring::etcdutl::select_releases(planner, &mut report.member_hosts, &params.token)).await;
-    let source = match params.source.take() {
-        Some(source) => source,
-        None => best_source(&report)?,
-    };
+    let requested = serde_json::to_value(&params)?;
+    let (source, search) = Box::pin(select_source(planner, &report, params.source.take())).await?;
     params.source = Some(source.clone());
     let mut inputs = SourceInputs { snapshot: None, release: None, auth: None };
     if let RecoverySource::Snapshot { snapshot } = &source {
@@ -106,7 +106,12 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         discard: params.discard_v2_keys,
     };
     let plan = v2.add_to_recovery(planner, (&report.survivors, &report.standalone), source_host(&source), plan);
-    Ok(auth.add_to(Box::pin(plan).await))
+    let mut plan = auth.add_to(Box::pin(plan).await);
+    let survivor =
+        report.member_data(source_host(&source)).filter(|_| matches!(source, RecoverySource::Survivor { .. }));
+    let replayed = survivor.and_then(|data| data.revision_upper_bound(data.last.map(|last| last.index)));
+    search.report(&mut plan, replayed.or(source_revision), requested);
+    Ok(plan)
 }
 
 struct SourceInputs {
@@ -119,27 +124,59 @@ struct SourceInputs {
 fn source_host(source: &RecoverySource) -> Option<&HostId> {
     match source {
         RecoverySource::Survivor { host } | RecoverySource::Database { host } => Some(host),
-        RecoverySource::Snapshot { .. } => None,
+        RecoverySource::Snapshot { .. } | RecoverySource::Log => None,
     }
 }
 
-fn best_source(report: &SurvivorReport) -> Result<RecoverySource, PlanError> {
-    let options = report.options(None);
-    let is_usable = |source: &RecoverySource| match source {
-        RecoverySource::Survivor { host } | RecoverySource::Database { host } => report.inspection(host).is_some(),
-        RecoverySource::Snapshot { snapshot } => {
-            !report.snapshots.iter().any(|row| row.id == *snapshot && row.discarded)
-        }
+/// Resolves the log, or the default, to a snapshot or a survivor.
+async fn select_source(
+    planner: &Planner,
+    report: &SurvivorReport,
+    requested: Option<RecoverySource>,
+) -> Result<(RecoverySource, Search), PlanError> {
+    let wants_log = match requested {
+        None => false,
+        Some(RecoverySource::Log) => true,
+        Some(named) => return Ok((named, Search::default())),
     };
-    let best = options.into_iter().find(|option| option.refused.is_empty() && is_usable(&option.source));
-    best.map(|option| option.source).ok_or_else(|| {
-        let message = "No surviving member has usable data, and this cluster has no valid snapshot. Select or upload a \
-             snapshot";
-        PlanError::field("way", message)
-    })
+    let candidates = |catalog: &Catalog| report.backups_to_try(catalog, wants_log);
+    if wants_log && candidates(&report.catalog).is_empty() {
+        return Err(PlanError::field("way", "The continuous backup has no good revision after the newest snapshot"));
+    }
+
+    let search = restoring::source::newest(planner, &report.cluster, &candidates).await?;
+    let backup = search.snapshot.as_ref().map(|snapshot| RecoverySource::Snapshot { snapshot: snapshot.id.clone() });
+    match backup.or_else(|| report.fallback_source()) {
+        Some(source) => Ok((source, search)),
+        None => {
+            Err(search.no_source("way", "No surviving member has usable data, and this cluster has no valid snapshot"))
+        }
+    }
 }
 
 impl SurvivorReport {
+    /// The good backups that are ahead of every survivor that can take part. With `wants_log`, the log need not be.
+    fn backups_to_try(&self, catalog: &Catalog, wants_log: bool) -> Vec<GoodSource> {
+        let (good, mut survivors) = (self.good_data(catalog), self.survivors.clone());
+        survivors.retain(|survivor| survivor.host.as_ref().is_some_and(|host| self.inspection(host).is_some()));
+
+        let logs = good.sources.iter().take_while(|source| wants_log && source.timeline.is_some()).count();
+        good.sources[..logs.max(backups_ahead(&self.cluster, &survivors, &good).len())].to_vec()
+    }
+
+    /// The best source after `backups_to_try`: a survivor, or else a snapshot of unknown history, such as an upload.
+    fn fallback_source(&self) -> Option<RecoverySource> {
+        let is_usable = |source: &RecoverySource| match source {
+            RecoverySource::Survivor { host } | RecoverySource::Database { host } => self.inspection(host).is_some(),
+            RecoverySource::Snapshot { snapshot } => {
+                self.snapshots.iter().any(|row| row.id == *snapshot && !row.discarded && !row.origin.is_from_member())
+            }
+            RecoverySource::Log => false,
+        };
+        let available = self.options(None).into_iter().filter(|option| option.refused.is_empty());
+        available.map(|option| option.source).filter(is_usable).min_by_key(|source| source_host(source).is_none())
+    }
+
     fn member_host(&self, host: &HostId) -> Option<&MemberHost> {
         self.member_hosts.iter().find(|member_host| member_host.host.id == *host)
     }
@@ -380,7 +417,9 @@ fn data_source<'a>(
         }
         (RecoverySource::Database { host }, None) => DataSource::Database { host: host.clone() },
         // Unreachable, because the snapshot is loaded before planning.
-        (RecoverySource::Snapshot { .. }, None) => DataSource::Database { host: HostId::from_random([0; 10]) },
+        (RecoverySource::Snapshot { .. } | RecoverySource::Log, None) => {
+            DataSource::Database { host: HostId::from_random([0; 10]) }
+        }
     }
 }
 

@@ -10,15 +10,18 @@ use crate::membership;
 use crate::plan::{Plan, Warning};
 use crate::provision::login;
 use crate::restoring::inspect::{self, LiveStatus, MemberHost};
+use crate::restoring::source::{self, Search};
 use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, RestoredAuth, member_list_check, settings,
     smallest_quota, unregistered_host_check, unusable_config_check,
 };
 use crate::service::STOP_TIMEOUT_SECONDS;
+use quorate_domain::backups::good_data::{Catalog, GoodData};
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::restored_auth::AuthChoice;
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::all_members_stop_text;
@@ -31,7 +34,13 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     if record.token == params.token {
         return Err(PlanError::field("token", "The cluster already uses this token. A restore requires a new token"));
     }
-    let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
+    let requested = serde_json::to_value(&params)?;
+    let catalog = source::catalog(planner, &record.id).await?;
+    let (snapshot, search) = match &params.snapshot {
+        Some(id) => (restoring::load_snapshot(planner, id).await?, Search::default()),
+        None => Box::pin(newest_before_loss(planner, &params, &catalog)).await?,
+    };
+    (params.snapshot, params.loss) = (Some(snapshot.id.clone()), None);
     let (live, member_hosts) =
         tokio::join!(inspect::live_status(planner, &record), inspect::inspect_hosts(planner, &record, &params.token));
     let (mut member_hosts, unregistered) = member_hosts?;
@@ -54,7 +63,39 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
         bump: params.bump,
         discard: params.discard_v2_keys,
     };
-    Ok(auth.add_to(Box::pin(v2.add_to_restore(planner, &live, plan)).await))
+    let mut plan = auth.add_to(Box::pin(v2.add_to_restore(planner, &live, plan)).await);
+    plan.warnings.extend(loss_warnings(&snapshot, &catalog.good_data()));
+    search.report(&mut plan, snapshot.revision, requested);
+    Ok(plan)
+}
+
+/// Without a loss, the cluster itself has the newest data, so no backup can be a default.
+async fn newest_before_loss(
+    planner: &Planner,
+    params: &RestoreInPlaceParams,
+    catalog: &Catalog,
+) -> Result<(Snapshot, Search), PlanError> {
+    let losses = catalog.lost_histories().filter(|loss| params.loss.is_none_or(|number| loss.number == number));
+    let Some(loss) = losses.min_by_key(|loss| loss.before.at) else {
+        return Err(match params.loss {
+            Some(number) => PlanError::field("loss", format!("The loss {number} is unknown, repaired or accepted")),
+            None => PlanError::field("snapshot", "Select a snapshot. The cluster has no finding data_lost"),
+        });
+    };
+    let mut search = source::newest(planner, &params.cluster, &|catalog| catalog.before(Some(loss)).sources).await?;
+    Ok((search.require_snapshot("snapshot")?, search))
+}
+
+/// After a loss, the revisions of the snapshot and of the cluster belong to two histories.
+fn loss_warnings(snapshot: &Snapshot, good: &GoodData) -> Vec<Warning> {
+    if !good.is_before_loss || snapshot.after_loss {
+        return Vec::new();
+    }
+    let newer = good.sources.first().filter(|newest| Some(JsonU64(newest.revision)) > snapshot.revision);
+    let newer =
+        newer.map(|newest| format!("Revision {} of {} is newer than this snapshot.", newest.revision, newest.name()));
+    let since = "Everything written since the loss of data is discarded.".to_owned();
+    [since].into_iter().chain(newer).map(Warning::Declared).collect()
 }
 
 /// `unregistered` names the members whose hosts are not registered.
@@ -124,7 +165,7 @@ fn build_plan(
         checks,
         warnings: warnings(record, params, snapshot, live, history),
         recovered_revision: snapshot.revision,
-        notes: restoring::bump_note(params.bump).into_iter().collect(),
+        notes: restoring::bump_note(params.bump).into_iter().chain(source::log_note(snapshot)).collect(),
         point_of_no_return: Some(point_of_no_return),
         expected_seconds: 30,
         confirm: Some(record.name.clone()),

@@ -9,6 +9,7 @@ use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
 use crate::error::PlanError;
 use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::provision::{Provision, ProvisionHost, SurveyedHost, login, same_machine_checks};
+use crate::restoring::source::Search;
 use crate::restoring::{self, InheritedAlarms, RestoredAuth, content_guard, etcdutl};
 use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
@@ -31,7 +32,9 @@ const KIND: OperationKind = OperationKind::RestoreNew;
 type EtcdutlReleases = BTreeMap<usize, Release>;
 
 pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Result<Plan, PlanError> {
-    let snapshot = restoring::load_snapshot(planner, &params.snapshot).await?;
+    let requested = serde_json::to_value(&params)?;
+    let (snapshot, search) = Box::pin(find_snapshot(planner, &params)).await?;
+    (params.snapshot, params.from) = (Some(snapshot.id.clone()), None);
     let clusters = planner.clusters.all_clusters().await?;
     let source = clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.cluster.as_ref());
     params.purpose = Some(purpose(&params, &snapshot, &clusters)?);
@@ -54,7 +57,22 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let wants_backups = params.install.daily_backup || params.install.continuous_backup();
     plan.checks.extend(install_cluster::backup_check(planner, wants_backups).await);
     install_cluster::only_offer_recording(&mut plan, planner.snapshots.recording_obstacle(None, Some(&snapshot)).await);
-    Ok(auth.add_to(plan))
+    let mut plan = auth.add_to(plan);
+    plan.notes.extend(restoring::source::log_note(&snapshot));
+    search.report(&mut plan, snapshot.revision, requested);
+    Ok(plan)
+}
+
+async fn find_snapshot(planner: &Planner, params: &RestoreNewParams) -> Result<(Snapshot, Search), PlanError> {
+    match (&params.snapshot, &params.from) {
+        (Some(id), None) => Ok((restoring::load_snapshot(planner, id).await?, Search::default())),
+        (None, Some(cluster)) => {
+            let mut search =
+                restoring::source::newest(planner, cluster, &|catalog| catalog.good_data().sources).await?;
+            Ok((search.require_snapshot("from")?, search))
+        }
+        _ => Err(PlanError::field("snapshot", "Set either snapshot or from")),
+    }
 }
 
 /// The state of a registered cluster suggests no default, because a cluster that is cut off looks like a lost one.
@@ -353,7 +371,9 @@ pub(crate) mod tests {
         let mut inspection = InstallInspection { params: install.clone(), hosts, survey, release };
         let etcdutl_releases = edit(&mut inspection);
         let params = RestoreNewParams {
-            snapshot: snapshot.id.clone(),
+            snapshot: Some(snapshot.id.clone()),
+            from: None,
+            accept_older_data: false,
             bump: Some(RevisionBump::Disabled),
             purpose: Some(RestorePurpose::Replacement),
             new_ca: false,

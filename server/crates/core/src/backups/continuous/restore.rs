@@ -3,7 +3,7 @@
 use super::run_blocking;
 use super::source::{HistorySource, history_error};
 use crate::Actor;
-use crate::audit::AuditDraft;
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
 use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
@@ -31,7 +31,7 @@ impl Backups {
         let (service, cluster, actor) = (self.clone(), permit.cluster()?.clone(), permit.actor().clone());
         let (reply, result) = oneshot::channel::<Result<Snapshot, CoreError>>();
         tokio::spawn(async move {
-            let built = service.build_snapshot(&cluster, &request, &actor).await;
+            let built = service.build_snapshot(&cluster, &request, Some(&actor)).await;
             let Err(Err(error)) = reply.send(built) else { return };
             let problem = Problem::from(error).title;
             let name =
@@ -50,11 +50,12 @@ impl Backups {
         result.map_err(|_| CoreError::internal("the snapshot build task failed"))?
     }
 
-    async fn build_snapshot(
+    /// `actor` is `None` if the console needs the snapshot for a plan.
+    pub(super) async fn build_snapshot(
         &self,
         cluster: &ClusterId,
         request: &PointInTimeRequest,
-        actor: &Actor,
+        actor: Option<&Actor>,
     ) -> Result<Snapshot, CoreError> {
         self.clusters.load_cluster_record(cluster).await?;
         let (source, revision) = self.find_point_in_time_source(cluster, request).await?;
@@ -67,8 +68,12 @@ impl Backups {
 
         let origin = SnapshotOrigin::PointInTime { guessed_lease_ttls: u32::try_from(guessed).ok() };
         let detail = format!("revision {revision}, from {}", source.base.name);
-        let draft = move |name: &str| AuditDraft::by(actor, BUILD_ACTION, name).detail(&detail);
-        self.store_built_snapshot(destinations, &source.base, file, (actor.label(), origin), draft).await
+        let label = actor.map_or_else(|| CONSOLE_ACTOR.to_owned(), Actor::label);
+        let draft = move |name: &str| match actor {
+            Some(actor) => AuditDraft::by(actor, BUILD_ACTION, name).detail(&detail),
+            None => AuditDraft::by_console(BUILD_ACTION, name).detail(&detail),
+        };
+        self.store_built_snapshot(destinations, &source.base, file, (label, origin), draft).await
     }
 
     async fn find_point_in_time_source(

@@ -93,6 +93,13 @@ impl RecorderState {
         }
     }
 
+    /// The last revision that was recorded on `timeline`, and when it was last current.
+    pub fn end_of(&self, timeline: &TimelineId) -> Option<(u64, Timestamp)> {
+        let current = self.position.iter().filter(|end| end.timeline == *timeline).map(|end| (end.revision, end.at));
+        let ended = self.ended.iter().filter(|end| end.timeline == *timeline).map(|end| (end.revision, end.at));
+        current.chain(ended).next()
+    }
+
     /// Whether a later timeline may use the revision numbers of `timeline` for other changes.
     pub fn has_ambiguous_revisions(&self, timeline: &TimelineId, windows: &[RestoreWindow]) -> bool {
         if self.position.as_ref().is_some_and(|position| position.timeline == *timeline) {

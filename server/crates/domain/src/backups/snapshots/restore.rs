@@ -57,8 +57,16 @@ impl RevisionBump {
 pub struct RestoreInPlaceParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The snapshot to restore on all members.
-    pub snapshot: SnapshotId,
+    /// The snapshot to restore on all members. Default, only if the cluster has lost its data: the newest good data from
+    /// before the loss, from a snapshot or the continuous backup.
+    #[serde(default)]
+    pub snapshot: Option<SnapshotId>,
+    /// The loss to repair if `snapshot` is null, by the subject of its finding `data_lost`. Default: the oldest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<u64>,
+    /// Use the next source if the newest good data cannot be read or built.
+    #[serde(default)]
+    pub accept_older_data: bool,
     /// Revision bump.
     #[serde(default = "calculated_bump")]
     pub bump: RevisionBump,
@@ -114,8 +122,15 @@ pub enum RestorePurpose {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestoreNewParams {
-    /// The snapshot to restore on all members.
-    pub snapshot: SnapshotId,
+    /// The snapshot to restore on all members. Set either this or `from`.
+    #[serde(default)]
+    pub snapshot: Option<SnapshotId>,
+    /// The cluster whose newest good data to restore, from a snapshot or the continuous backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<ClusterId>,
+    /// Use the next source if the newest good data cannot be read or built.
+    #[serde(default)]
+    pub accept_older_data: bool,
     /// Revision bump. Default: calculated, or none for etcd before 3.5.10, which cannot bump revisions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
@@ -174,6 +189,8 @@ pub enum RecoverySource {
         /// The snapshot.
         snapshot: SnapshotId,
     },
+    /// The last good revision of the continuous backup. The plan builds its snapshot, and names that instead.
+    Log,
 }
 
 /// Parameters of `rescue_cluster` (quorum recovery).
@@ -183,10 +200,13 @@ pub enum RecoverySource {
 pub struct RescueParams {
     /// The cluster that lost quorum.
     pub cluster: ClusterId,
-    /// Recovery source; null selects the source with the least data loss.
+    /// Recovery source; null selects the newest good data.
     #[serde(default)]
     #[serde(rename = "way")]
     pub source: Option<RecoverySource>,
+    /// Use the next source if the newest good data cannot be read or built.
+    #[serde(default)]
+    pub accept_older_data: bool,
     /// Unreachable hosts that the user declares powered off or isolated from the others.
     #[serde(default)]
     pub unfenced: Vec<HostId>,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 mod recovery_options;
 mod returned;
 
-pub use recovery_options::recovery_options;
+pub use recovery_options::{backups_ahead, recovery_options};
 pub use returned::{ReturnedMember, SourceLog};
 
 /// The state of a member in a cluster without quorum.
@@ -130,7 +130,12 @@ impl SurvivingData {
             (Some(last_index), Some(applied)) => last_index.0.saturating_sub(applied.0),
             _ => 0,
         };
-        self.revision.map(|revision| JsonU64(revision.0.saturating_add(unapplied)))
+        self.database_revision().map(|revision| JsonU64(revision.0.saturating_add(unapplied)))
+    }
+
+    /// A database that never had a key stores no revision, and is at revision 1.
+    fn database_revision(&self) -> Option<JsonU64> {
+        self.revision.or(self.consistent_index.map(|_| JsonU64(1)))
     }
 }
 
@@ -218,7 +223,7 @@ pub struct RecoveryOption {
     /// Recovery source.
     #[serde(rename = "way")]
     pub source: RecoverySource,
-    /// Name of the member or snapshot.
+    /// Name of the member or snapshot, or the revision of the continuous backup.
     pub from: String,
     /// Description of the data loss.
     #[serde(rename = "loses")]

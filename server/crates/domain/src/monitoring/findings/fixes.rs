@@ -67,6 +67,7 @@ pub(super) fn replace(view: &ClusterView, member: MemberId, replacement: Install
 /// Only a person can declare a host powered off, so this takes no hosts.
 pub(super) fn recover(view: &ClusterView) -> Params {
     Params::RescueCluster(RescueParams {
+        accept_older_data: false,
         cluster: view.id.clone(),
         source: None,
         unfenced: Vec::new(),
@@ -80,11 +81,13 @@ pub(super) fn recover(view: &ClusterView) -> Params {
     })
 }
 
-pub(super) fn restore(view: &ClusterView, snapshot: SnapshotId) -> Params {
+pub(super) fn restore(view: &ClusterView, snapshot: Option<SnapshotId>, loss: Option<u64>) -> Params {
     let (cluster, bump) = (view.id.clone(), RevisionBump::Calculated);
     Params::RestoreInPlace(RestoreInPlaceParams {
         cluster,
         snapshot,
+        loss,
+        accept_older_data: false,
         bump,
         snapshot_users: false,
         disable_authentication: false,

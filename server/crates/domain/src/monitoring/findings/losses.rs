@@ -72,19 +72,17 @@ fn with_backups(
     backups: &BackupsBeforeLoss,
     observed: &ClusterObservation<'_>,
 ) -> Finding {
-    let BackupsBeforeLoss { snapshot, threat, timeline, can_undo } = backups;
+    let BackupsBeforeLoss { snapshot, threat, recorded_revision, can_undo } = backups;
     let is_deletion = loss.kind == DataLossKind::Deleted;
     if *can_undo {
         finding.advise("The continuous backup can undo the deletion.");
+    } else if let Some(revision) = recorded_revision.filter(|_| !is_deletion) {
+        finding.advise(&format!("The continuous backup has the writes up to revision {}.", format_count(revision)));
     } else if let Some(snapshot) = snapshot {
         let keys =
             snapshot.content.as_ref().map(|content| format!(" with {}", pluralize_grouped(content.keys.0, "key")));
         let (keys, at) = (keys.unwrap_or_default(), minute(snapshot.at));
         finding.advise(&format!("The last snapshot from before, of {at}{keys}, is kept."));
-        let is_older = snapshot.revision.is_none_or(|revision| revision.0 < loss.before.revision);
-        if timeline.is_some() && is_older && !is_deletion {
-            finding.add_sentence("A point-in-time restore on the Backups tab also brings back later writes.");
-        }
     } else if is_deletion {
         finding.advise("The console has no backup from before. Restore the keys before etcd compacts its history.");
     } else {
@@ -94,7 +92,9 @@ fn with_backups(
 
     match snapshot {
         _ if is_deletion => finding.with_fix(fixes::undo(observed.view, loss)),
-        Some(snapshot) => finding.with_fix(fixes::restore(observed.view, snapshot.id.clone())),
+        // The plan builds the log's snapshot.
+        _ if recorded_revision.is_some() => finding.with_fix(fixes::restore(observed.view, None, Some(loss.number))),
+        Some(snapshot) => finding.with_fix(fixes::restore(observed.view, Some(snapshot.id.clone()), None)),
         None => finding,
     }
 }

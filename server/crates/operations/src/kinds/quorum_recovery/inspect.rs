@@ -14,6 +14,7 @@ use crate::service;
 use crate::steps::binaries::Release;
 use crate::survivor::{self, DataDirState};
 use futures::future::join_all;
+use quorate_domain::backups::good_data::{Catalog, GoodData};
 use quorate_domain::backups::snapshots::{
     MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary, WalState,
     rank_survivors, recovery_options, restart_advice,
@@ -61,6 +62,7 @@ pub(super) struct SurvivorReport {
     pub membership: MembershipDifference,
     /// Usable snapshots, in the order in which they are offered.
     pub snapshots: Vec<Snapshot>,
+    pub catalog: Catalog,
     /// The cluster's revision samples, oldest first.
     pub marks: Vec<(Timestamp, JsonU64)>,
     pub now: Timestamp,
@@ -94,18 +96,31 @@ impl SurvivorReport {
         let is_new = |extra_snapshot: &&Snapshot| self.snapshots.iter().all(|known| known.id != extra_snapshot.id);
         let snapshots: Vec<Snapshot> =
             extra_snapshot.filter(is_new).into_iter().chain(&self.snapshots).cloned().collect();
-        let mut options = recovery_options(&self.cluster, &self.survivors, &snapshots, &self.marks, self.now);
+        let good = self.good_data(&self.catalog);
+        let mut options = recovery_options(&self.cluster, &self.survivors, &good, &snapshots, &self.marks, self.now);
         for option in options.iter_mut().filter(|option| option.refused.is_empty()) {
             let RecoverySource::Snapshot { snapshot: id } = &option.source else { continue };
             let snapshot = snapshots.iter().find(|snapshot| snapshot.id == *id);
-            let mut versions =
-                self.member_hosts.iter().filter_map(|member_host| member_host.inspection.as_ref().ok()?.etcd_version);
-            option.refused = snapshot
-                .and_then(|snapshot| versions.find_map(|etcd| restoring::snapshot_too_new_message(snapshot, etcd)))
-                .unwrap_or_default();
+            option.refused = snapshot.and_then(|snapshot| self.version_problem(snapshot)).unwrap_or_default();
         }
         options.sort_by_key(|option| !option.refused.is_empty());
         options
+    }
+
+    /// The good data. A source that the installed etcd cannot open has that problem.
+    pub fn good_data(&self, catalog: &Catalog) -> GoodData {
+        let mut good = catalog.good_data();
+        for source in good.sources.iter_mut().filter(|source| source.problem.is_none()) {
+            source.problem = self.version_problem(&source.snapshot);
+        }
+        good
+    }
+
+    fn version_problem(&self, snapshot: &Snapshot) -> Option<String> {
+        let inspections = self.member_hosts.iter().filter_map(|member_host| member_host.inspection.as_ref().ok());
+        inspections
+            .filter_map(|found| found.etcd_version)
+            .find_map(|etcd| restoring::snapshot_too_new_message(snapshot, etcd))
     }
 }
 
@@ -194,6 +209,7 @@ pub(super) async fn inspect_survivors(
         standalone: probe.standalone,
         membership,
         snapshots: planner.snapshots.usable_snapshots(&record.id).await?,
+        catalog: restoring::source::catalog(planner, &record.id).await?,
         marks: observed_revisions(planner, &record.id).await?,
         now: planner.environment.now(),
     })

@@ -65,11 +65,19 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
         has_quorum: false,
         standalone: Vec::new(),
         membership: Default::default(),
+        catalog: Catalog { snapshots: snapshots.clone(), ..Catalog::default() },
         snapshots,
         marks,
         now,
     };
     (record, report)
+}
+
+/// The default source, if every snapshot of the report can be read.
+fn best_source(report: &SurvivorReport) -> Option<RecoverySource> {
+    let catalog = Catalog { snapshots: report.snapshots.clone(), ..Catalog::default() };
+    let backup = report.backups_to_try(&catalog, false).into_iter().find(|source| source.problem.is_none());
+    backup.map(|source| RecoverySource::Snapshot { snapshot: source.snapshot.id }).or_else(|| report.fallback_source())
 }
 
 #[derive(Default)]
@@ -80,7 +88,7 @@ struct RecoveryRequest {
 }
 
 fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: RecoveryRequest) -> Plan {
-    let source = request.source.map_or_else(|| best_source(report), Ok).expect("a recovery source");
+    let source = request.source.or_else(|| best_source(report)).expect("a recovery source");
     let release = matches!(source, RecoverySource::Survivor { .. }).then(|| Release {
         version: Version::new(3, 5, 33),
         arch: Arch::Amd64,
@@ -91,6 +99,7 @@ fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: RecoveryRe
     let params = RescueParams {
         cluster: record.id.clone(),
         source: Some(source.clone()),
+        accept_older_data: false,
         unfenced: request.unfenced,
         excluded: request.left_out,
         urls: Vec::new(),

@@ -49,7 +49,9 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
     change(&mut member_hosts, &mut live, &mut snapshot);
     let params = RestoreInPlaceParams {
         cluster: record.id.clone(),
-        snapshot: snapshot.id.clone(),
+        snapshot: Some(snapshot.id.clone()),
+        loss: None,
+        accept_older_data: false,
         bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
         snapshot_users: false,
         disable_authentication: false,

@@ -5,13 +5,15 @@
 //! as unknown.
 
 use super::{RecoveryOption, SurvivingData, Survivor, WalState};
-use crate::backups::snapshots::{RecoverySource, Snapshot};
+use crate::backups::good_data::{GoodData, GoodSource, LOG_OMISSIONS};
+use crate::backups::snapshots::{RecoverySource, Snapshot, SnapshotOrigin};
 use crate::ids::ClusterId;
 use crate::json_u64::JsonU64;
 use crate::plural::pluralize;
 use crate::time::Timestamp;
 use std::cmp::Reverse;
 
+const MAX_LISTED_BACKUPS: usize = 20;
 const UNDETECTABLE_LOSS_MESSAGE: &str = "Writes that were committed only on the lost members cannot be detected.";
 /// The data loss message for a source whose revisions cannot be compared with those of the other members.
 const DIFFERENT_HISTORY_MESSAGE: &str =
@@ -20,43 +22,66 @@ const DIFFERENT_HISTORY_MESSAGE: &str =
 /// An option and the revision that it reaches, if that is comparable with the others.
 type OptionWithRevision = (Option<JsonU64>, RecoveryOption);
 
-/// Returns all recovery options for `cluster`, least data loss first: each survivor's WAL, each survivor's database,
-/// and the snapshots. `revision_samples` are the revision samples that the console recorded, oldest first.
+/// Returns all recovery options for `cluster`, least data loss first: the good backups that are ahead of every survivor,
+/// then each survivor's WAL, each survivor's database, and the other `snapshots`. `revision_samples` are the revision
+/// samples that the console recorded, oldest first.
 pub fn recovery_options(
     cluster: &ClusterId,
     members: &[Survivor],
+    good: &GoodData,
     snapshots: &[Snapshot],
     revision_samples: &[(Timestamp, JsonU64)],
     now: Timestamp,
 ) -> Vec<RecoveryOption> {
-    let context = RecoveryContext {
-        cluster,
-        members,
-        snapshots,
-        revision_samples,
-        now,
-        etcd_cluster_id: most_common_cluster_id(members),
-    };
-    let options = [context.wal_options(), context.database_options(), context.snapshot_options()];
-    sort_options(options.into_iter().flatten().collect())
+    let etcd_cluster_id = most_common_cluster_id(members);
+    let context = RecoveryContext { cluster, members, good, snapshots, revision_samples, now, etcd_cluster_id };
+    let survivors = context.survivor_options();
+    let ahead = context.backups_ahead(&survivors);
+
+    // Only the newest part of the log that can be read is an option, and only if it adds to the snapshots.
+    let logs = good.sources.iter().take_while(|source| source.timeline.is_some());
+    let log = logs.min_by_key(|source| source.problem.is_some());
+    let listed = ahead.iter().filter(|source| source.timeline.is_none() || Some(*source) == log);
+    let first = Vec::from_iter(listed.take(MAX_LISTED_BACKUPS).map(|source| context.backup_option(source).1));
+
+    let others = log.map(|log| context.backup_option(log)).into_iter();
+    let others = others.chain(snapshots.iter().map(|snapshot| context.snapshot_option(snapshot)));
+    let others = others.filter(|(_, option)| first.iter().all(|listed| listed.source != option.source));
+    let limit = best_of(&survivors).and_then(|(revision, _)| *revision);
+    let others: Vec<_> = others.map(|(revision, option)| (revision.min(limit), option)).collect();
+
+    let first = first.into_iter().map(|option| (None, option));
+    sort_options(first.chain(survivors).chain(others).collect()).into_iter().map(|(_, option)| option).collect()
+}
+
+/// The good backups that a recovery prefers to the data of `members`, newest first.
+pub fn backups_ahead<'a>(cluster: &'a ClusterId, members: &'a [Survivor], good: &'a GoodData) -> &'a [GoodSource] {
+    let (etcd_cluster_id, now) = (most_common_cluster_id(members), Timestamp(0));
+    let context =
+        RecoveryContext { cluster, members, good, snapshots: &[], revision_samples: &[], now, etcd_cluster_id };
+    context.backups_ahead(&context.survivor_options())
+}
+
+/// The first available one of the sorted `options`.
+fn best_of(options: &[OptionWithRevision]) -> Option<&OptionWithRevision> {
+    options.iter().find(|(_, option)| option.refused.is_empty())
 }
 
 /// Sorts the available options by descending revision, followed by the refused ones. Ties keep their order, and an
 /// option with an unknown revision never moves ahead of an earlier one.
-fn sort_options(options: Vec<OptionWithRevision>) -> Vec<RecoveryOption> {
-    let (available, refused): (Vec<OptionWithRevision>, Vec<OptionWithRevision>) =
-        options.into_iter().partition(|(_, option)| option.refused.is_empty());
+fn sort_options(options: Vec<OptionWithRevision>) -> Vec<OptionWithRevision> {
+    let (available, refused): (Vec<_>, Vec<_>) = options.into_iter().partition(|(_, option)| option.refused.is_empty());
     let mut lowest = JsonU64(u64::MAX);
-    let mut available: Vec<(JsonU64, RecoveryOption)> = available
+    let mut available: Vec<(JsonU64, OptionWithRevision)> = available
         .into_iter()
-        .map(|(revision, option)| {
-            let revision = revision.unwrap_or(lowest);
+        .map(|option| {
+            let revision = option.0.unwrap_or(lowest);
             lowest = lowest.min(revision);
             (revision, option)
         })
         .collect();
     available.sort_by_key(|(revision, _)| Reverse(*revision));
-    available.into_iter().map(|(_, option)| option).chain(refused.into_iter().map(|(_, option)| option)).collect()
+    available.into_iter().map(|(_, option)| option).chain(refused).collect()
 }
 
 /// Returns the etcd cluster IDs in the surviving data.
@@ -76,6 +101,7 @@ fn most_common_cluster_id(members: &[Survivor]) -> Option<&str> {
 struct RecoveryContext<'a> {
     cluster: &'a ClusterId,
     members: &'a [Survivor],
+    good: &'a GoodData,
     snapshots: &'a [Snapshot],
     revision_samples: &'a [(Timestamp, JsonU64)],
     now: Timestamp,
@@ -83,7 +109,16 @@ struct RecoveryContext<'a> {
     etcd_cluster_id: Option<&'a str>,
 }
 
-impl RecoveryContext<'_> {
+impl<'a> RecoveryContext<'a> {
+    fn survivor_options(&self) -> Vec<OptionWithRevision> {
+        sort_options([self.wal_options(), self.database_options()].concat())
+    }
+
+    fn backups_ahead(&self, survivors: &[OptionWithRevision]) -> &'a [GoodSource] {
+        let Some((revision, _)) = best_of(survivors) else { return &self.good.sources };
+        self.good.ahead_of(self.etcd_cluster_id.unwrap_or_default(), revision.map(|revision| revision.0))
+    }
+
     /// Returns the options that use a member's WAL, in Raft's order: by the term and then the index of the last entry.
     fn wal_options(&self) -> Vec<OptionWithRevision> {
         let source = |survivor: &Survivor, data: &SurvivingData| {
@@ -138,7 +173,7 @@ impl RecoveryContext<'_> {
                 data_loss: self.describe_data_loss_without_wal(data),
                 refused,
             };
-            Some((data.revision.filter(|_| self.is_current_history(data)), option))
+            Some((data.database_revision().filter(|_| self.is_current_history(data)), option))
         };
         self.member_options(|data| data.consistent_index, source)
     }
@@ -155,18 +190,30 @@ impl RecoveryContext<'_> {
         members.into_iter().filter_map(|(survivor, data)| build(survivor, data)).collect()
     }
 
-    /// Returns an option for each snapshot, in the given order.
-    fn snapshot_options(&self) -> Vec<OptionWithRevision> {
-        let build = |snapshot: &Snapshot| {
-            let option = RecoveryOption {
-                source: RecoverySource::Snapshot { snapshot: snapshot.id.clone() },
-                from: format!("{}{}", snapshot.name, if snapshot.discarded { " (discarded data)" } else { "" }),
-                data_loss: self.describe_data_loss_from_snapshot(snapshot),
-                refused: snapshot.unusable_reason().unwrap_or_default(),
-            };
-            (snapshot.revision.filter(|_| self.is_snapshot_of_current_history(snapshot)), option)
+    fn snapshot_option(&self, snapshot: &Snapshot) -> OptionWithRevision {
+        let option = RecoveryOption {
+            source: RecoverySource::Snapshot { snapshot: snapshot.id.clone() },
+            from: format!("{}{}", snapshot.name, if snapshot.discarded { " (discarded data)" } else { "" }),
+            data_loss: self.describe_data_loss_from_snapshot(snapshot),
+            refused: snapshot.unusable_reason().unwrap_or_default(),
         };
-        self.snapshots.iter().map(build).collect()
+        (snapshot.revision.filter(|_| self.is_snapshot_of_current_history(snapshot) && !snapshot.discarded), option)
+    }
+
+    fn backup_option(&self, source: &GoodSource) -> OptionWithRevision {
+        let mut snapshot = source.snapshot.clone();
+        if source.timeline.is_some() {
+            snapshot.revision = Some(JsonU64(source.revision));
+            snapshot.origin = SnapshotOrigin::PointInTime { guessed_lease_ttls: None };
+        }
+
+        let (revision, mut option) = self.snapshot_option(&snapshot);
+        option.refused = source.problem.clone().unwrap_or_default();
+        if source.timeline.is_some() {
+            option.source = RecoverySource::Log;
+            option.from = format!("revision {}", source.revision);
+        }
+        (revision, option)
     }
 
     /// Whether the data belongs to the current history. An unknown cluster ID counts as current.
@@ -179,17 +226,23 @@ impl RecoveryContext<'_> {
         snapshot.cluster.as_ref() == Some(self.cluster) && self.etcd_cluster_id == Some(snapshot.etcd_cluster.as_str())
     }
 
-    /// Returns the newest revision in a snapshot or a revision sample, and the start of a sentence that names that
-    /// source.
+    /// Returns the newest revision in a backup or a revision sample, and the start of a sentence that names that source.
     fn newest_observed_revision(&self) -> Option<(JsonU64, String)> {
-        let from_snapshots = self.snapshots.iter().filter(|snapshot| self.is_snapshot_of_current_history(snapshot));
+        let from_snapshots =
+            self.snapshots.iter().filter(|row| self.is_snapshot_of_current_history(row) && !row.discarded);
         let from_snapshots =
             from_snapshots.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
         let latest_sample = self
             .revision_samples
             .last()
             .map(|(at, revision)| (*revision, format!("At {} the console observed", at.to_utc_text())));
-        from_snapshots.chain(latest_sample).max_by_key(|(revision, _)| *revision)
+        let log = self
+            .good
+            .sources
+            .first()
+            .filter(|log| log.timeline.is_some() && self.is_snapshot_of_current_history(&log.snapshot));
+        let log = log.map(|log| (JsonU64(log.revision), "The continuous backup has".to_owned()));
+        from_snapshots.chain(latest_sample).chain(log).max_by_key(|(revision, _)| *revision)
     }
 
     /// Describes the observed revisions that the member's data lacks, if there are any.
@@ -294,10 +347,8 @@ impl RecoveryContext<'_> {
                 let age = format_age(self.now.since(at));
                 format!("Everything written in the {age} since {} is lost{lost_revisions_text}.", at.to_utc_text())
             }
-            (None, Some(revision))
-                if matches!(snapshot.origin, crate::backups::snapshots::SnapshotOrigin::PointInTime { .. }) =>
-            {
-                format!("Everything written after revision {revision} is lost{lost_revisions_text}.")
+            (None, Some(revision)) if matches!(snapshot.origin, SnapshotOrigin::PointInTime { .. }) => {
+                format!("Everything written after revision {revision} is lost{lost_revisions_text}. {LOG_OMISSIONS}")
             }
             (None, Some(revision)) => {
                 format!(

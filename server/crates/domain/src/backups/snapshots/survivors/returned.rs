@@ -22,7 +22,7 @@ impl SourceLog {
         let has_all_entries = match source {
             RecoverySource::Survivor { .. } => true,
             RecoverySource::Database { .. } => data.consistent_index >= Some(last.index),
-            RecoverySource::Snapshot { .. } => false,
+            RecoverySource::Snapshot { .. } | RecoverySource::Log => false,
         };
         (has_all_entries && !data.etcd_cluster.is_empty())
             .then(|| Self { etcd_cluster: data.etcd_cluster.clone(), last })

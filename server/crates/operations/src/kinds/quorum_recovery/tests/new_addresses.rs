@@ -21,7 +21,7 @@ fn plan_with_urls(urls: &serde_json::Value) -> Result<Plan, PlanError> {
     let mut params: RescueParams = serde_json::from_value(params)?;
     let relocation = relocation::relocate(&record, &mut params, &mut report)?;
     let inputs = SourceInputs { snapshot: None, release: None, auth: None };
-    build_plan(&record, &params, &best_source(&report)?, &report, &inputs, &relocation)
+    build_plan(&record, &params, &best_source(&report).expect("a source"), &report, &inputs, &relocation)
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use super::super::tests::member;
 use super::*;
-use crate::backups::snapshots::{SnapshotOrigin, SurvivorState};
+use crate::backups::good_data::Catalog;
+use crate::backups::good_data::tests::recorded;
+use crate::backups::snapshots::SurvivorState;
 use crate::ids::{SnapshotId, VaultId};
 
 fn cluster_id() -> ClusterId {
@@ -32,7 +34,11 @@ fn snapshot_at(n: u8, etcd_id: &str, revision: u64) -> Snapshot {
 }
 
 fn options_for(members: &[Survivor], snapshots: &[Snapshot]) -> Vec<RecoveryOption> {
-    recovery_options(&cluster_id(), members, snapshots, &[], Timestamp(0))
+    recovery_options(&cluster_id(), members, &good(snapshots), snapshots, &[], Timestamp(0))
+}
+
+fn good(snapshots: &[Snapshot]) -> GoodData {
+    Catalog { snapshots: snapshots.to_vec(), ..Catalog::default() }.good_data()
 }
 
 /// Returns a label for each option, such as `log m1`, `database m1` or `1.db`.
@@ -41,6 +47,7 @@ fn labels(options: &[RecoveryOption]) -> Vec<String> {
         RecoverySource::Survivor { .. } => format!("log {}", option.from),
         RecoverySource::Database { .. } => format!("database {}", option.from),
         RecoverySource::Snapshot { .. } => option.from.clone(),
+        RecoverySource::Log => "recorded".into(),
     };
     options.iter().map(name).collect()
 }
@@ -64,7 +71,7 @@ fn each_snapshot_is_listed_with_its_data_loss_or_the_reason_it_is_unusable() {
     let refused = Snapshot { rejected_by_etcd: true, problem: "etcd does not start with it".into(), ..snapshot(4) };
     let foreign = Snapshot { cluster: None, cluster_name: "billing".into(), ..snapshot(5) };
     let snapshots = [refused, snapshot(1), locked, uploaded, foreign];
-    let options = recovery_options(&cluster_id(), &members, &snapshots, &[], Timestamp(7_200_000));
+    let options = recovery_options(&cluster_id(), &members, &good(&snapshots), &snapshots, &[], Timestamp(7_200_000));
     assert_eq!(labels(&options), ["log m1", "database m1", "1.db", "2.db", "5.db", "4.db", "3.db"]);
     let refused = |index: usize| options[index].refused.as_str();
     assert!(
@@ -92,6 +99,37 @@ fn recent_snapshot_ranks_above_a_stale_member() {
     assert!(options[3].data_loss.contains("about revision 700 and loses at least 8300"), "{}", options[3].data_loss);
     // A WAL ranks above a snapshot with the same revision.
     assert_eq!(labels(&options_for(&stale, &[snapshot_at(1, "cafe", 710)]))[0], "log m1");
+}
+
+#[test]
+fn log_is_preselected_only_if_it_is_ahead_of_the_survivor() {
+    let mut catalog = recorded();
+    catalog.snapshots.iter_mut().for_each(|row| row.cluster = Some(cluster_id()));
+    let options = |revision: Option<u64>| {
+        let mut survivor = member(1, SurvivorState::Running, Some((2, 12, 10, 10)));
+        survivor.data.as_mut().expect("read").revision = revision.map(JsonU64);
+        recovery_options(&cluster_id(), &[survivor], &catalog.good_data(), &catalog.snapshots, &[], Timestamp(0))
+    };
+
+    let behind = options(Some(50));
+    assert_eq!(labels(&behind), ["recorded", "log m1", "database m1", "50.db", "10.db"]);
+    assert!(
+        behind[0].data_loss.starts_with("Everything written after revision 100 is lost. The continuous backup has no")
+    );
+    assert!(behind[1].data_loss.starts_with("The continuous backup has revision 100;"), "{}", behind[1].data_loss);
+    assert!(behind[1].data_loss.contains("loses at least 48 revisions"), "{}", behind[1].data_loss);
+
+    // The WAL has two entries that the database lacks.
+    assert_eq!(labels(&options(Some(98)))[..3], ["log m1", "recorded", "database m1"]);
+    assert_eq!(labels(&options(None))[..4], ["recorded", "50.db", "10.db", "log m1"], "the survivor is empty");
+}
+
+#[test]
+fn discarded_snapshot_is_never_preselected() {
+    let members = [member(1, SurvivorState::Running, Some((4, 290, 285, 280)))];
+    let options = options_for(&members, &[Snapshot { discarded: true, ..snapshot_at(1, "cafe", 9_000) }]);
+    assert_eq!(labels(&options), ["log m1", "database m1", "1.db (discarded data)"]);
+    assert!(options[0].data_loss.starts_with("Every write"), "{}", options[0].data_loss);
 }
 
 #[test]
@@ -132,7 +170,7 @@ fn data_loss_includes_revisions_that_the_console_observed() {
     let members = [member(1, SurvivorState::Running, Some((5, 290, 280, 280)))];
     let loss = |revision| {
         let revision_samples = [(Timestamp(0), JsonU64(5)), (Timestamp(60_000), JsonU64(revision))];
-        recovery_options(&cluster_id(), &members, &[], &revision_samples, Timestamp(0)).remove(0).data_loss
+        recovery_options(&cluster_id(), &members, &good(&[]), &[], &revision_samples, Timestamp(0)).remove(0).data_loss
     };
     assert!(loss(711).starts_with(
         "At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"
