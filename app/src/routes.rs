@@ -199,9 +199,10 @@ pub(crate) fn import_stored_file(id: &ClusterId, file: &KeyFileId) -> String {
     format!("/clusters/{id}/import-keys?file={file}")
 }
 
-/// The wizard that copies keys between clusters.
-pub(crate) fn copy_keys_to((from, prefix): (&ClusterId, &Key), (to, to_prefix): (&ClusterId, &Key)) -> String {
-    format!("{}&to={to}&to_prefix={}", bulk_keys(from, BulkKeyPage::Copy, prefix), escape(&to_prefix.to_string()))
+/// The wizard that copies keys between clusters, as they were at `revision`.
+pub(crate) fn copy_keys_to(from: (&ClusterId, &Key), revision: u64, (to, to_prefix): (&ClusterId, &Key)) -> String {
+    let source = bulk_keys(from.0, BulkKeyPage::Copy, from.1);
+    format!("{source}&revision={revision}&to={to}&to_prefix={}", escape(&to_prefix.to_string()))
 }
 
 /// Percent-encodes a query value (RFC 3986). `/` and `:` are allowed in a query and stay readable.
@@ -388,8 +389,9 @@ mod tests {
         assert!(export.ends_with("/export?prefix=/a%20b/&format=yaml&revision=7&reveal=true"), "{export}");
         assert!(value_file(&id, &prefix, false).ends_with("/value?key=/a%20b/&reveal=false"));
         assert!(upload_key_file(&id, "a&b.json", &[]).ends_with("/keys/files?name=a%26b.json"));
-        let copy = copy_keys_to((&id, &prefix), (&ClusterId::from_random([2; 10]), &Key::raw("/c&d/")));
-        assert!(copy.contains("/copy-keys?prefix=/a%20b/&to=c-") && copy.ends_with("&to_prefix=/c%26d/"), "{copy}");
+        let copy = copy_keys_to((&id, &prefix), 7, (&ClusterId::from_random([2; 10]), &Key::raw("/c&d/")));
+        assert!(copy.contains("/copy-keys?prefix=/a%20b/&revision=7&to=c-"), "{copy}");
+        assert!(copy.ends_with("&to_prefix=/c%26d/"), "{copy}");
     }
 
     #[test]

@@ -135,9 +135,12 @@ test("two prefixes are compared, and the copy between them shows its differences
     for (const [key, value] of Object.entries(keys)) {
       revision = Number((await server.api.call("PUT", `/clusters/${id}/keys/value`, { key, value, seen: "0" })).revision);
     }
+    // The copy must not have this key, because the comparison does not.
+    await server.api.call("PUT", `/clusters/${id}/keys/value`, { key: "/test/later", value: "new", seen: "0" });
     await logIn(page, server.logins.admin);
 
     await open(page, `/clusters/${id}/compare-keys?prefix=/test/`);
+    await page.getByLabel("Source revision").fill(String(revision));
     await page.getByLabel("Compare with").selectOption({ label: "stages (this cluster)" });
     await page.getByLabel("Target prefix").fill("/live/");
     await page.getByRole("button", { name: "Compare", exact: true }).click();
@@ -150,6 +153,7 @@ test("two prefixes are compared, and the copy between them shows its differences
 
     await page.getByRole("link", { name: "Copy from stages /test/ to stages /live/…" }).click();
     await expect(page.getByLabel("Destination prefix")).toHaveValue("/live/");
+    await expect(page.getByLabel("Source revision")).toHaveValue(String(revision));
     await page.getByLabel("Existing keys").selectOption("overwrite");
     await page.getByRole("button", { name: "Review the plan" }).click();
     await expect(page.getByText("All keys are written in one transaction")).toBeVisible({ timeout: 30_000 });
@@ -162,8 +166,9 @@ test("two prefixes are compared, and the copy between them shows its differences
     await reauthenticateIfAsked(page, page.locator(".run-status"), server.logins.admin.password);
     await expectOutcome(page.locator(".note-title", { hasText: /^Done/ }), 30_000);
     for (const key of ["/live/added", "/live/port"]) {
-      expect(Number((await server.api.get(`/clusters/${id}/keys/value?key=${key}`)).meta.mod_revision)).toBe(revision + 1);
+      expect(Number((await server.api.get(`/clusters/${id}/keys/value?key=${key}`)).meta.mod_revision)).toBe(revision + 2);
     }
+    await expect.poll(async () => (await server.api.get(`/clusters/${id}/keys?prefix=/live/`)).entries.length).toBe(3);
   } finally {
     await page.goto("about:blank");
     if (id) await server.api.call("DELETE", `/clusters/${id}`);

@@ -24,7 +24,7 @@ mod value_editor;
 
 pub(crate) use compare::CompareKeys;
 pub(crate) use compare_snapshot::CompareSnapshot;
-pub(crate) use input::{KEY_HINT, parse_prefix};
+pub(crate) use input::{KEY_HINT, parse_prefix, parse_revision};
 pub(crate) use leases::Leases;
 pub(crate) use snapshot_keys::SnapshotKeys;
 pub(crate) use toolbar::saved_files::file_size_text;

@@ -2,7 +2,7 @@
 
 use crate::components::RequestTask;
 use crate::components::forms::{Field, Select};
-use crate::pages::keys::{KEY_HINT, parse_prefix};
+use crate::pages::keys::{KEY_HINT, parse_prefix, parse_revision};
 use crate::pages::{load_by_path_id, load_page};
 use crate::rpc;
 use crate::wizards::{
@@ -14,6 +14,7 @@ use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{CopyKeysParams, ImportMode};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
@@ -23,12 +24,14 @@ use quorate_domain::problem::FieldError;
 pub(crate) fn CopyKeys() -> AnyView {
     let (plan, prefix, to) = (plan_signal(), prefix_from_query(), query_param("to"));
     let to_prefix = use_query_map().with_untracked(|query| query.get("to_prefix"));
+    let revision = query_param("revision");
     let data = load_by_path_id("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::keys::copy_targets().await?))
     });
     load_page("Copy keys", data, move |(from, targets)| {
         let form = CopyForm::new(&from.id, prefix, &targets, &to);
+        form.revision.set(revision.clone());
         if let Some(to_prefix) = &to_prefix {
             form.to_prefix.set(to_prefix.clone());
         }
@@ -39,6 +42,7 @@ pub(crate) fn CopyKeys() -> AnyView {
 #[derive(Clone, Copy)]
 struct CopyForm {
     prefix: RwSignal<String>,
+    revision: RwSignal<String>,
     to: RwSignal<String>,
     to_prefix: RwSignal<String>,
     /// Whether the user has entered the destination prefix. Until then, it follows the source prefix.
@@ -67,6 +71,7 @@ impl CopyForm {
     fn new(from: &ClusterId, prefix: RwSignal<String>, targets: &[(ClusterId, String)], requested: &str) -> Self {
         Self {
             prefix,
+            revision: RwSignal::new(String::new()),
             to: RwSignal::new(default_destination(from, targets, requested)),
             to_prefix: RwSignal::new(prefix.get_untracked()),
             is_destination_typed: StoredValue::new(false),
@@ -82,6 +87,7 @@ impl CopyForm {
             from,
             &self.to.read_untracked(),
             &self.prefix.read_untracked(),
+            &self.revision.read_untracked(),
             &self.to_prefix.read_untracked(),
             mode,
         )
@@ -93,6 +99,7 @@ fn copy_request(
     from: ClusterId,
     to: &str,
     prefix: &str,
+    revision: &str,
     to_prefix: &str,
     mode: ImportMode,
 ) -> Result<PlanRequest, Vec<FieldError>> {
@@ -100,6 +107,10 @@ fn copy_request(
     let mut parse_prefix =
         |field, text| parse_prefix(field, text).map_err(|problem| errors.extend(problem.fields)).unwrap_or_default();
     let (prefix, to_prefix) = (parse_prefix("prefix", prefix), parse_prefix("to_prefix", to_prefix));
+    let revision = parse_revision(revision).unwrap_or_else(|message| {
+        errors.push(FieldError { field: "revision".into(), message });
+        None
+    });
     match to.parse::<ClusterId>() {
         Ok(cluster) if errors.is_empty() => {
             let to_prefix = Some(to_prefix);
@@ -112,7 +123,7 @@ fn copy_request(
                     to_prefix,
                     mode,
                     allow_permanent: false,
-                    revision: None,
+                    revision: revision.map(JsonU64),
                     destination_revision: None,
                 },
             )
@@ -155,6 +166,7 @@ fn form_view(
             <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>
             <Field label="Source prefix" name="prefix" verbatim=true mono=true value=form.prefix error=task.field_error("prefix") hint=KEY_HINT/>
             {empty_prefix_warning(form.prefix, warning)}
+            <Field label="Source revision (empty for latest)" name="revision" value=form.revision error=task.field_error("revision")/>
         </section>
         <section class="panel" aria-label="Destination" on:input=on_destination_input>
             <h2>"Destination"</h2>
@@ -186,16 +198,25 @@ mod tests {
 
     #[test]
     fn copy_request_sends_a_blank_destination_prefix_as_an_empty_key_instead_of_none() {
-        let request = copy_request(id(1), id(2).as_str(), "/a/", "", ImportMode::Overwrite).expect("valid request");
+        let request = copy_request(id(1), id(2).as_str(), "/a/", "", "", ImportMode::Overwrite).expect("valid request");
         let params: CopyKeysParams = serde_json::from_value(request.params).expect("valid CopyKeysParams");
         assert_eq!((params.cluster, params.from, params.mode), (id(2), id(1), ImportMode::Overwrite));
         assert_eq!(params.to_prefix, Some(quorate_domain::keys::Key::default()));
     }
 
     #[test]
+    fn copy_request_sends_the_source_revision() {
+        for (text, revision) in [("7", Some(JsonU64(7))), ("", None)] {
+            let request = copy_request(id(1), id(2).as_str(), "/a/", text, "/b/", ImportMode::Skip).expect(text);
+            let params: CopyKeysParams = serde_json::from_value(request.params).expect("valid CopyKeysParams");
+            assert_eq!(params.revision, revision);
+        }
+    }
+
+    #[test]
     fn reports_every_invalid_field() {
-        let errors = copy_request(id(1), "", "a\\q", "b\\q", ImportMode::Skip).expect_err("invalid fields");
+        let errors = copy_request(id(1), "", "a\\q", "x", "b\\q", ImportMode::Skip).expect_err("invalid fields");
         let fields: Vec<&str> = errors.iter().map(|error| error.field.as_str()).collect();
-        assert_eq!(fields, ["prefix", "to_prefix", "cluster"]);
+        assert_eq!(fields, ["prefix", "to_prefix", "revision", "cluster"]);
     }
 }

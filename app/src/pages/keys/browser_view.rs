@@ -61,7 +61,7 @@ pub(super) fn browser_view(browser: KeyBrowser) -> AnyView {
         </div>
         {unsaved_changes_dialog(browser)}
         {last_change_bar(browser)}
-        {browser.snapshot().map(|opened| restore_from_snapshot::dialog(browser.keys_to_restore, opened))}
+        {browser.snapshot().map(|opened| restore_from_snapshot::dialog(browser.keys_to_restore, opened, Signal::stored(None)))}
     }
     .boxed()
 }

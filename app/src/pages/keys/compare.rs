@@ -192,7 +192,8 @@ impl CompareState {
         let opening = move || self.opening.busy.get().then_some("Opening the other snapshot…");
         let snapshot = self.source.with_value(|source| match source {
             CompareSource::Snapshot(opened) => {
-                Some(restore_from_snapshot::dialog(self.keys_to_restore, opened.clone()))
+                let revision = Signal::derive(move || self.results.with(|results| results.as_ref()?.query.revision));
+                Some(restore_from_snapshot::dialog(self.keys_to_restore, opened.clone(), revision))
             }
             CompareSource::Cluster(..) => None,
         });
@@ -346,13 +347,21 @@ impl CompareState {
         })
     }
 
-    /// Renders the links that copy or restore keys after differences were found.
+    /// Renders the links that copy or restore the compared values after differences were found.
     fn copy_links(self) -> AnyView {
         let results = self.results.get_untracked().filter(|results| results.differences() > 0);
         // Two revisions of one prefix have nothing to copy.
         let query =
             results.map(|results| results.query).filter(|query| query.other.is_some() || query.other_prefix.is_some());
-        let Some(CompareQuery { prefix, other, other_prefix, .. }) = query.filter(|_| self.can_write) else {
+        let Some(CompareQuery {
+            prefix,
+            revision: Some(revision),
+            other,
+            other_prefix,
+            other_revision: Some(other_revision),
+            ..
+        }) = query.filter(|_| self.can_write)
+        else {
             return ().into_any();
         };
         let (other, other_prefix) =
@@ -378,14 +387,15 @@ impl CompareState {
         let side =
             |name: &str, own: &Key| if prefix == other_prefix { name.to_owned() } else { format!("{name} {own}") };
         let (source_name, target_name) = (side(&name, &prefix), side(&target, &other_prefix));
-        let link = |from: (&ClusterId, &Key, &str), to: (&ClusterId, &Key, &str)| {
+        let link = |from: (&ClusterId, &Key, &str), revision: u64, to: (&ClusterId, &Key, &str)| {
             let label = format!("Copy from {} to {}…", from.2.trim_end(), to.2.trim_end());
-            let href = routes::copy_keys_to((from.0, from.1), (to.0, to.1));
+            let href = routes::copy_keys_to((from.0, from.1), revision, (to.0, to.1));
             let can_write = KeyPermissions::for_cluster(to.0).can_write;
             can_write.then(|| view! { <a class=ButtonVariant::Plain.class() href=href>{label}</a> }.boxed())
         };
         let (source, target) =
             ((&source, &prefix, source_name.as_str()), (&other, &other_prefix, target_name.as_str()));
-        view! { <div class="form-actions">{link(source, target)}{link(target, source)}</div> }.boxed()
+        let (to_target, to_source) = (link(source, revision.0, target), link(target, other_revision.0, source));
+        view! { <div class="form-actions">{to_target}{to_source}</div> }.boxed()
     }
 }

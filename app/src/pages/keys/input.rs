@@ -65,7 +65,7 @@ pub(crate) fn parse_prefix(field: &'static str, text: &str) -> Result<Key, Probl
 }
 
 /// Parses a revision. Empty input is `None`, which means the latest revision.
-pub(super) fn parse_revision(text: &str) -> Result<Option<u64>, String> {
+pub(crate) fn parse_revision(text: &str) -> Result<Option<u64>, String> {
     if text.trim().is_empty() {
         return Ok(None);
     }

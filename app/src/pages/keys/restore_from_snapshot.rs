@@ -12,14 +12,24 @@ use crate::navigate::Navigator;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{ExtractKeysRequest, OpenedSnapshot};
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, Problem};
 
-/// Renders the dialog, which is open while `keys_to_restore` holds a prefix or an exact key.
-pub(super) fn dialog(keys_to_restore: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapshot) -> AnyView {
+/// Renders the dialog, which is open while `keys_to_restore` holds a prefix or an exact key. `revision` selects an
+/// earlier state of the snapshot.
+pub(super) fn dialog(
+    keys_to_restore: RwSignal<Option<(Key, bool)>>,
+    opened: OpenedSnapshot,
+    revision: Signal<Option<JsonU64>>,
+) -> AnyView {
     let (open, opened) = (dialog_open_signal(keys_to_restore), StoredValue::new(opened));
-    let content = move || keys_to_restore.get().map(|(key, exact)| content(&opened.get_value(), key, exact, open));
+    let content = move || {
+        keys_to_restore
+            .get()
+            .map(|(key, exact)| content(&opened.get_value(), key, exact, revision.get_untracked(), open))
+    };
     view! { <Dialog open=open title="Restore to a cluster">{move || content()}</Dialog> }.boxed()
 }
 
@@ -38,7 +48,7 @@ fn default_target(own_cluster: Option<&ClusterId>, targets: &[(ClusterId, String
     target.map(|(id, _)| id.to_string()).unwrap_or_default()
 }
 
-fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>) -> AnyView {
+fn content(opened: &OpenedSnapshot, key: Key, exact: bool, revision: Option<JsonU64>, open: RwSignal<bool>) -> AnyView {
     let (target, targets) = (RwSignal::new(String::new()), RwSignal::new(None::<Vec<(ClusterId, String)>>));
     let (load_task, task, navigator) = (RequestTask::new(), RequestTask::new(), Navigator::get());
     let own_cluster = opened.cluster.clone();
@@ -52,7 +62,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         "{} will be restored from revision {} of {}. The next page previews the changes. Nothing is written \
          until you start the import.",
         describe_selection(&key, exact),
-        format::count(opened.revision.unwrap_or_default().0),
+        format::count(revision.or(opened.revision).unwrap_or_default().0),
         opened.name
     );
     let id = opened.id.clone();
@@ -61,7 +71,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         let cluster: ClusterId = target.get_untracked().parse().map_err(|_| Problem::invalid(vec![no_cluster()]))?;
         let file = rpc::opened_snapshots::keys_from_snapshot(
             id,
-            ExtractKeysRequest { cluster: cluster.clone(), prefix: key, exact },
+            ExtractKeysRequest { cluster: cluster.clone(), prefix: key, exact, revision },
         )
         .await?;
         let _ = open.try_set(false);

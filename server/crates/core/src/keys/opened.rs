@@ -302,7 +302,7 @@ impl Keys {
         let query = ExportQuery {
             prefix: request.prefix.clone(),
             exact: request.exact,
-            revision,
+            revision: request.revision.or(revision),
             format: FileFormat::Ndjson,
             // Include masked values, because permission to read a snapshot covers every secret in it. The export's
             // audit record shows that they were revealed.

@@ -147,13 +147,19 @@ async fn opened_snapshot_is_read_only_and_supports_browse_compare_and_import() {
     let write = fixture.permit::<act::WriteKeys>().await;
     for (prefix, exact, keys, expected) in [("/app/a", true, 1, (0, 1, 0)), ("/app/", false, 3, (1, 1, 1))] {
         let from = fixture.permit_as::<act::ReadValues>(&Actor::cli(), key_scope(prefix)).await;
-        let take = ExtractKeysRequest { cluster: fixture.id.clone(), prefix: Key::raw(prefix), exact };
+        let take = ExtractKeysRequest { cluster: fixture.id.clone(), prefix: Key::raw(prefix), exact, revision: None };
         let file = fixture.console.keys.keys_from_snapshot(&from, &write, &take).await.unwrap();
         assert_eq!(file.keys, JsonU64(keys));
         let preview_query = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
         let preview = fixture.console.keys.preview_import(&write, &file.id, &preview_query).await.unwrap();
         assert_eq!((preview.adds.0, preview.changes.0, preview.same.0), expected, "{prefix}");
     }
+
+    // Each revision from 2 on created one key.
+    let revision = Some(JsonU64(2));
+    let take = ExtractKeysRequest { cluster: fixture.id.clone(), prefix: Key::raw("/app/"), exact: false, revision };
+    let earlier = fixture.console.keys.keys_from_snapshot(&snapshot_permit, &write, &take).await.unwrap();
+    assert_eq!(earlier.keys, JsonU64(1));
 
     let put = fixture.console.auth.permit::<act::WriteKeys>(&Actor::cli(), key_scope("/app/a")).await;
     assert!(expect_problem(put).title.contains("read-only"));

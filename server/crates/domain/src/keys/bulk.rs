@@ -100,7 +100,7 @@ pub struct CopyKeysParams {
     /// Create keys whose lease does not exist at the destination without a lease, instead of skipping them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_permanent: bool,
-    /// The revision of the source cluster to copy. Set by the plan.
+    /// The revision of the source cluster to copy, such as that of a comparison; null for the current revision.
     #[serde(default)]
     pub revision: Option<JsonU64>,
     /// A revision of the destination cluster. Keys modified there after this revision are not changed. Set by the plan.

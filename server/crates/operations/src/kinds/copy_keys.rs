@@ -81,11 +81,13 @@ fn build_plan(
         Ok(CopyPreview { source, forecast }) => (source, forecast),
         Err(reason) => (PrefixScan::default(), Err(reason)),
     };
-    params.revision = params.revision.or(Some(JsonU64(source.revision)));
+    // etcd would read revision 0 as the latest, which can differ from the reviewed one.
+    let revision = params.revision.filter(|revision| revision.0 > 0).unwrap_or(JsonU64(source.revision));
+    params.revision = Some(revision);
     let export = KeysCall::Export {
         prefix: params.prefix.clone(),
         renamed: Some(params.destination_prefix().clone()),
-        revision: params.revision.unwrap_or_default(),
+        revision,
         into: KeyFileRef::Copied,
         purpose: "taken by copy_keys".into(),
     };
@@ -110,6 +112,7 @@ fn build_plan(
     plan.checks.push(Check::new("source", &from.name, Verdict::Pass, message, ""));
     plan.notes.push(format!("Source: {}.", describe_location(from, &params.prefix)));
     plan.notes.push(format!("Destination: {}.", describe_location(to, params.destination_prefix())));
+    plan.notes.extend((revision.0 > 0).then(|| format!("The keys are copied as they were at revision {revision}.")));
     add_forecast(&mut plan, forecast);
     Ok(plan)
 }
@@ -156,6 +159,7 @@ pub(crate) mod tests {
         assert_eq!((&plan.params["revision"], plan.steps.len()), (&serde_json::json!("7"), 3));
         assert!(plan.can_start());
         assert_eq!(plan.notes[..2], ["Source: prefix /a/ in demo.", "Destination: prefix /b/ in demo."]);
+        assert_eq!(plan.notes[2], "The keys are copied as they were at revision 7.");
         let record = sample::context(3, &[]).record;
         let unreachable = build_plan(&record, &record, params(ImportMode::Skip, None), Err("silence".into()));
         assert!(!unreachable.expect("a plan").can_start());

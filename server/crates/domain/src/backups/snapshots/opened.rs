@@ -68,4 +68,7 @@ pub struct ExtractKeysRequest {
     /// Treat `prefix` as an exact key name.
     #[serde(default)]
     pub exact: bool,
+    /// The revision at which the keys are read; null for the snapshot's revision.
+    #[serde(default)]
+    pub revision: Option<JsonU64>,
 }
