@@ -173,7 +173,7 @@ try {
   await put("/app/config", "second value", "2");
   for (const key of ["/old/a", "/old/b"]) await put(key, "välue\n");
   const keyExport = (await download(`${keys}/export`)).toString();
-  const imported = await fetch(`${server.url}/api/v1${keys}/files?name=import.txt`, {
+  const imported = await fetch(`${server.url}/api/v1${keys}/files?name=import.txt&line_pairs=true`, {
     method: "POST", headers: { authorization: `Bearer ${token}` }, body: "/imported/a\nimported value\n",
   }).then((response) => response.json());
 

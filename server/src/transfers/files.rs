@@ -61,7 +61,9 @@ pub struct UploadQuery {
     pub flatten: Option<bool>,
     /// Whether to import v2 keys that have a TTL, without their TTL, or to skip them.
     pub expiring_keys: Option<bool>,
-    /// Confirms that the lines are alternating keys and values.
+    /// Confirms that columns or fields other than the key and the value are ignored.
+    pub ignore_fields: Option<bool>,
+    /// Confirms that the lines of plain `etcdctl` output are alternating keys and values, so that no value has a line break.
     pub line_pairs: Option<bool>,
     /// Confirms a file in which every value is empty.
     pub empty_values: Option<bool>,
@@ -80,6 +82,7 @@ impl UploadQuery {
             (ImportSwitch::TrimSpaces, self.trim_spaces),
             (ImportSwitch::Flatten, self.flatten),
             (ImportSwitch::ExpiringKeys, self.expiring_keys),
+            (ImportSwitch::IgnoreFields, self.ignore_fields),
             (ImportSwitch::LinePairs, self.line_pairs),
             (ImportSwitch::EmptyValues, self.empty_values),
             (ImportSwitch::Partial, self.partial),

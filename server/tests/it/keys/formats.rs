@@ -19,9 +19,11 @@ fn import_params(fixture: &ClusterFixture, file: &Value) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ambiguous_file_is_stored_only_after_a_reading_is_selected() {
     let fixture = ClusterFixture::new(1).await;
-    let cases: [(&[u8], &str, &str, &str); 3] = [
+    let cases: [(&[u8], &str, &str, &str); 5] = [
         (b"key;value\r\n/a;\xcf\xf0\xe8\xe2\xe5\xf2\r\n", "windows-1251", "/a", "Привет"),
-        (b"/a\n\n/b\n\n", "true", "/a", ""),
+        (b"/a=\n/b=\n", "true", "/a", ""),
+        (b"/a\none line\n", "true", "/a", "one line"),
+        (b"key,value,ttl\n/a,1,60\n", "true", "/a", "1"),
         (br#"DIR="C:\new\reports""#, "true", "DIR", r"C:\new\reports"),
     ];
     for (file, value, key, expected) in cases {

@@ -139,6 +139,7 @@ pub enum ImportSwitch {
     TrimSpaces,
     Flatten,
     ExpiringKeys,
+    IgnoreFields,
     LinePairs,
     EmptyValues,
     Partial,
@@ -156,7 +157,8 @@ impl ImportSwitch {
             Self::TrimSpaces => ("trim_spaces", "Remove the spaces", Some("Keep the spaces")),
             Self::Flatten => ("flatten", "Create one key per item", Some("Store one JSON value")),
             Self::ExpiringKeys => ("expiring_keys", "Import them without a TTL", Some("Skip keys with a TTL")),
-            Self::LinePairs => ("line_pairs", "Read alternating keys and values", None),
+            Self::IgnoreFields => ("ignore_fields", "Import only keys and values", None),
+            Self::LinePairs => ("line_pairs", "Read each value as one line", None),
             Self::EmptyValues => ("empty_values", "Import empty values", None),
             Self::Partial => ("partial", "Import only the keys in the file", None),
         }

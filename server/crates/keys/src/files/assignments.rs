@@ -32,7 +32,7 @@ pub(super) fn parse_env(text: &str, sink: &mut RecordSink<'_>) -> Result<(), Imp
             })?;
             // Unknown escape sequences are kept, so without a known one both readings give the same value.
             let readings_differ = escapes(&escaped_text).any(|(c, _)| "nrt\"\\$\n".contains(c));
-            if readings_differ && may_be_path(&escaped_text) {
+            if readings_differ && escapes_letter(&escaped_text) {
                 sink.ask(ImportSwitch::LiteralBackslashes, Some(number), BACKSLASH_CAUSE)?;
             }
             value
@@ -76,37 +76,11 @@ fn escapes(mut text: &str) -> impl Iterator<Item = (char, &str)> {
     })
 }
 
-/// Whether the backslashes in `text` may be separators, as in `C:\new` or `CORP\nina`. A `\n` that ends the text,
-/// precedes a capitalized word or stands between phrases is a line break.
-fn may_be_path(text: &str) -> bool {
-    let has_drive = text.match_indices(":\\").any(|(at, _)| {
-        let word = text[..at].rsplit(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
-        word.len() == 1 && word.starts_with(|c: char| c.is_ascii_alphabetic()) && !text[at + 2..].starts_with('\\')
-    });
-    let is_line_break = |rest: &str| {
-        let mut next = rest.chars();
-        match next.next() {
-            None | Some(' ' | '-' | '"') => true,
-            Some('\\') => next.next() == Some('n'),
-            Some(c) if c.is_uppercase() && is_lowercase_word(next.as_str()) => true,
-            Some(_) => rest.contains(' ') && text[..text.len() - rest.len()].contains(' '),
-        }
-    };
-    let has_line_breaks = escapes(text).any(|(c, rest)| c == 'n' && is_line_break(rest));
-    has_drive
-        || escapes(text).any(|(c, rest)| match c {
-            'n' | 't' => !has_line_breaks,
-            'r' => !rest.starts_with("\\n"),
-            'u' => !rest.get(..4).is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit())),
-            _ => c.is_alphanumeric(),
-        })
-}
-
-/// Whether `text` begins with a word of small letters, which only punctuation may follow.
-fn is_lowercase_word(text: &str) -> bool {
-    let word = text.split([' ', '\\', '\'', '-']).next().unwrap_or_default();
-    let word = word.trim_end_matches(|c: char| c.is_ascii_punctuation());
-    !word.is_empty() && word.chars().all(char::is_lowercase)
+/// Whether a backslash precedes a letter or digit, as in `C:\new` or `CORP\nina`. Only the author knows whether that is
+/// an escape sequence, unless it is a complete `\uXXXX`.
+fn escapes_letter(text: &str) -> bool {
+    let is_code = |rest: &str| rest.get(..4).is_some_and(|code| code.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    escapes(text).any(|(c, rest)| c.is_alphanumeric() && !(c == 'u' && is_code(rest)))
 }
 
 /// Reads a value of adjacent quoted, escaped and plain pieces, as a shell does. Also returns the source text of the
@@ -185,7 +159,7 @@ pub(super) fn parse_properties(text: &str, sink: &mut RecordSink<'_>) -> Result<
             continue;
         }
         let mut line = last.to_owned();
-        let has_doubtful_end = is_continued(last) && may_be_path(last);
+        let ends_with_drive = last.ends_with(":\\");
         while is_continued(last) {
             line.pop();
             last = lines.next().map_or("", |(_, next)| next);
@@ -212,7 +186,7 @@ pub(super) fn parse_properties(text: &str, sink: &mut RecordSink<'_>) -> Result<
             continue;
         }
         let (unescaped_name, unescaped_value) = (unescape(name, number)?, unescape(value, number)?);
-        if has_doubtful_end || may_be_path(name) || may_be_path(value) {
+        if ends_with_drive || escapes_letter(name) || escapes_letter(value) {
             sink.ask(ImportSwitch::LiteralBackslashes, Some(number), BACKSLASH_CAUSE)?;
         }
         sink.pair(number, unescaped_name, unescaped_value)?;

@@ -11,6 +11,35 @@ use quorate_domain::keys::{ImportSwitch, Key, ParseWarningKind};
 pub(super) const INVALID_RECORD_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
 const FIELD_NAMES: [&str; 9] =
     ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line", "total_keys"];
+/// Fields and columns that describe a record, and cannot change its key or value.
+const ANNOTATIONS: [&str; 12] = [
+    "comment",
+    "comments",
+    "description",
+    "note",
+    "notes",
+    "remark",
+    "remarks",
+    "create_revision",
+    "mod_revision",
+    "version",
+    "createdIndex",
+    "modifiedIndex",
+];
+
+/// Whether a record could mean something else without this field or cell.
+pub(super) fn may_change_record(name: &[u8], content: &[u8]) -> bool {
+    !content.trim_ascii().is_empty() && !ANNOTATIONS.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+}
+
+/// Asks whether to import a record without its `part`, such as `column 3`.
+pub(super) fn ask_to_ignore(part: &str, line: u64, sink: &RecordSink<'_>) -> Result<bool, ImportError> {
+    let cause = format!(
+        "{part} may hold a folder, an encoding or a TTL, which an import does not apply. If the values are encoded, \
+         also select Decode (API: decode)."
+    );
+    sink.ask(ImportSwitch::IgnoreFields, Some(line), &cause)
+}
 
 /// The program whose conventions a record follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,6 +59,8 @@ pub(super) struct RecordFields {
     /// The field `name`, which is the key of a record that has no `key`.
     name: Option<Vec<u8>>,
     has_unknown_field: bool,
+    /// An unknown field may change the key or the value.
+    is_doubtful: bool,
     has_duplicate_field: bool,
 }
 
@@ -38,7 +69,10 @@ impl RecordFields {
         match FIELD_NAMES.iter().position(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
             Some(index) => self.has_duplicate_field |= self.known[index].replace(content).is_some(),
             None if self.name.is_none() && name.eq_ignore_ascii_case(b"name") => self.name = Some(content),
-            None => self.has_unknown_field = true,
+            None => {
+                self.has_unknown_field = true;
+                self.is_doubtful |= may_change_record(name, &content);
+            }
         }
     }
 
@@ -47,6 +81,7 @@ impl RecordFields {
             self.known[0] = self.name.take();
         }
         let has_unknown_field = self.has_unknown_field || self.name.is_some();
+        let is_doubtful = self.is_doubtful || self.name.as_ref().is_some_and(|name| may_change_record(b"name", name));
         let [.., total] = &mut self.known;
         let total = number("total_keys", total.take(), |text| text.parse().ok());
         // Exports can be concatenated.
@@ -54,6 +89,9 @@ impl RecordFields {
         sink.announced_records = sink.announced_records.saturating_add(total);
         let mut record = self.record(dialect).map_err(|reason| sink.invalid(line, &reason))?;
         if dialect == RecordDialect::Quorate {
+            if is_doubtful {
+                ask_to_ignore("a field other than key and value", line, sink)?;
+            }
             if has_unknown_field {
                 sink.warn(ParseWarningKind::Ignored, Some(line), "the record has unknown fields, which were ignored.");
             }

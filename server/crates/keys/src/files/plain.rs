@@ -1,20 +1,17 @@
-//! Reads the plain output of `etcdctl get`: a key line, then a value line. Multi-line values are not delimited, so
-//! every key line is checked for signs that it continues the previous value.
+//! Reads the plain output of `etcdctl get`: a key line, then a value line. Multi-line values are not delimited, so the
+//! user has to confirm that there are none.
 
 use super::ImportError;
-use super::detect::looks_like_key_name;
 use super::read::RecordSink;
 use crate::forms::plain_text;
 use quorate_domain::keys::{ImportSwitch, MAX_DOCUMENT_BYTES};
 use std::io::{BufRead, Read as _};
 
-const AMBIGUITY_ADVICE: &str =
+pub(super) const AMBIGUITY_ADVICE: &str =
     "Plain etcdctl output is ambiguous if a value contains a line break. Use etcdctl get -w json.";
 
 pub(super) fn read(input: impl BufRead, sink: &mut RecordSink<'_>) -> Result<(), ImportError> {
     let mut lines = Lines { input, number: 0, crlf: false };
-    let mut previous: Option<Vec<u8>> = None;
-    let (mut keys_are_paths, mut values_look_like_keys) = (false, true);
     while let Some(mut key) = lines.next()? {
         let line = lines.number;
         let ambiguous = |reason: &str| ImportError::at(line, format!("{reason}. {AMBIGUITY_ADVICE}"));
@@ -35,32 +32,9 @@ pub(super) fn read(input: impl BufRead, sink: &mut RecordSink<'_>) -> Result<(),
             key.truncate(key.trim_ascii_end().len());
             value.pop_if(|_| has_stray_return);
         }
-        keys_are_paths |= previous.is_none() && key.starts_with(b"/");
-        values_look_like_keys &= looks_like_key(&value, keys_are_paths);
-        let sorted = previous.as_ref().is_none_or(|previous| *previous < key);
-        // Encoded keys and values have no line breaks.
-        if sink.report.decode.is_none() {
-            let looks_like_key = looks_like_key(&key, keys_are_paths) && (keys_are_paths || sorted);
-            if !looks_like_key && sink.report.detected && sink.answer(ImportSwitch::LinePairs) != Some(true) {
-                return Err(ambiguous("expected a key, but the line may continue the previous value"));
-            }
-            if !looks_like_key || !sorted {
-                let cause = format!("the line may be a key, or continue the previous value. {AMBIGUITY_ADVICE}");
-                sink.ask(ImportSwitch::LinePairs, Some(line), &cause)?;
-            }
-        }
-        previous = Some(key.clone());
         sink.pair(line, key, value)?;
     }
-    if previous.is_some() && sink.report.detected && sink.report.decode.is_none() && values_look_like_keys {
-        let cause = "The lines may be alternating keys and values, or a list of keys without values.";
-        sink.ask(ImportSwitch::LinePairs, None, cause)?;
-    }
     Ok(())
-}
-
-fn looks_like_key(line: &[u8], keys_are_paths: bool) -> bool {
-    if keys_are_paths { line.starts_with(b"/") } else { std::str::from_utf8(line).is_ok_and(looks_like_key_name) }
 }
 
 struct Lines<R> {

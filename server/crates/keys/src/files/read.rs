@@ -200,6 +200,11 @@ impl RecordSink<'_> {
                          would erase their values.";
             self.ask(ImportSwitch::EmptyValues, None, cause)?;
         }
+        // Any line of plain output can continue a value. Only `--hex` rules that out.
+        let is_plain = self.report.format == ImportFormat::EtcdctlSimple;
+        if self.records > 0 && is_plain && self.report.decode != Some(ImportDecoding::Hex) {
+            self.ask(ImportSwitch::LinePairs, None, plain::AMBIGUITY_ADVICE)?;
+        }
         Ok(self.report)
     }
 }

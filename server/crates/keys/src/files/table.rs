@@ -3,6 +3,7 @@
 use super::ImportError;
 use super::cells::{CellReader, Dialect};
 use super::detect::looks_like_key_name;
+use super::fields::{ask_to_ignore, may_change_record};
 use super::input::count_line_breaks;
 use super::read::RecordSink;
 use super::text::utf8;
@@ -183,6 +184,13 @@ pub(super) fn read(input: impl BufRead, head: &str, sink: &mut RecordSink<'_>) -
             _ => {}
         }
         let (key, value) = key_and_value(&row, line, &layout)?;
+        let title = |column: usize| header_row.get(column).map(header_name).unwrap_or_default();
+        let mut others = (0..row.len()).filter(|column| ![layout.key, layout.value].contains(column));
+        if let Some(column) = others.find(|&column| may_change_record(title(column), &row[column])) {
+            // In Markdown, the text before the first pipe is no column.
+            let number = column + usize::from(!layout.markdown || !title(0).is_empty());
+            ask_to_ignore(&format!("column {number}"), line, sink)?;
+        }
         if !trim && value.starts_with(b" ") && rows.get_ref().get_ref().get_ref().0.saw_leading_space() {
             sink.ask(ImportSwitch::TrimSpaces, Some(line), "the space before a value may be padding, or part of it.")?;
         }
@@ -239,10 +247,7 @@ fn check_header(
     if count(&VALUE_TITLES) > 1 || count(&["key", "keys"]) > 1 {
         return Err(ImportError::at(line, "the header has several key or value columns. Remove or rename the others."));
     }
-    // Titles in another language, such as `Schlüssel;Wert`, are capitalized words.
-    let is_word = |title: &str| title.starts_with(char::is_uppercase) && !title.contains(|c: char| c.is_ascii_digit());
-    let has_words = row.iter().all(|cell| std::str::from_utf8(header_name(cell)).is_ok_and(is_word));
-    if count(&VALUE_TITLES) + count(&["key", "keys"]) == 0 && !has_words {
+    if count(&VALUE_TITLES) + count(&["key", "keys"]) == 0 {
         sink.ask(ImportSwitch::Header, Some(line), HEADER_CAUSE)?;
     }
     let mut columns = row.iter().enumerate().filter(|(_, name)| !name.trim_ascii().is_empty());

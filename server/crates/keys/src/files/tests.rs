@@ -65,6 +65,11 @@ fn answer(switch: ImportSwitch, value: bool) -> ImportOptions {
     AUTO.with(switch, value)
 }
 
+/// The options that plain `etcdctl` output needs.
+fn single_lines() -> ImportOptions {
+    answer(ImportSwitch::LinePairs, true)
+}
+
 /// Asserts that a file is refused with a message that contains `cause`, and returns the offered `parameter=value` pairs.
 #[track_caller]
 fn offered_readings(file: impl AsRef<[u8]>, cause: &str) -> Vec<String> {
@@ -77,11 +82,21 @@ fn offered_readings(file: impl AsRef<[u8]>, cause: &str) -> Vec<String> {
 /// first.
 #[track_caller]
 fn assert_asks(file: impl AsRef<[u8]>, switch: ImportSwitch, readings: &[&[(&str, &str)]]) {
-    let error = read(file.as_ref(), "", AUTO, |_| Ok(())).expect_err("a question");
+    assert_asks_with(AUTO, file, switch, readings);
+}
+
+#[track_caller]
+fn assert_asks_with(
+    options: ImportOptions,
+    file: impl AsRef<[u8]>,
+    switch: ImportSwitch,
+    readings: &[&[(&str, &str)]],
+) {
+    let error = read(file.as_ref(), "", options.clone(), |_| Ok(())).expect_err("a question");
     let expected: Vec<_> = [true, false][..readings.len()].iter().filter_map(|value| switch.reading(*value)).collect();
     assert_eq!(error.readings, expected, "{error}");
     for (value, pairs) in [true, false].into_iter().zip(readings) {
-        let (records, _) = parse(file.as_ref(), "", answer(switch, value)).expect("an answered question");
+        let (records, _) = parse(file.as_ref(), "", options.clone().with(switch, value)).expect("an answered question");
         let text = |bytes| std::str::from_utf8(bytes).expect("text");
         let actual: Vec<_> = records.iter().map(|record| (text(&record.key.0), text(&record.value))).collect();
         assert_eq!(&actual, pairs, "{value}");
@@ -172,7 +187,7 @@ fn records_report_their_starting_line_number() {
         ("key,value\r\n\r\n/a,\"1\r\n2\"\r\n/b,3", [3, 5]),
         ("# comment\nA='1\n2'\nB=3", [2, 4]),
     ] {
-        let (records, _) = parse(file.as_bytes(), "", AUTO).unwrap();
+        let (records, _) = parse(file.as_bytes(), "", single_lines()).unwrap();
         assert_eq!(records.iter().map(|record| record.line.unwrap().0).collect::<Vec<_>>(), expected, "{file}");
     }
 }

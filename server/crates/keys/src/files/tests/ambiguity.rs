@@ -14,12 +14,16 @@ fn backslashes_that_may_belong_to_a_path_raise_a_question() {
         (r"CORP\nina", "CORP\nina"),
         (r"\\nas\share", r"\nas\share"),
         (r".\run", ".\run"),
+        (r"My Documents\new reports", "My Documents\new reports"),
+        (r"Hello\nWorld", "Hello\nWorld"),
+        (r"-----BEGIN KEY-----\nabc\n-----END KEY-----", "-----BEGIN KEY-----\nabc\n-----END KEY-----"),
     ] {
         assert_asks(format!("DIR=\"{literal}\""), LiteralBackslashes, &[&[("DIR", literal)], &[("DIR", unescaped)]]);
     }
     assert_asks(r#"DIR="C:\data\""#, LiteralBackslashes, &[&[("DIR", r"C:\data\")]]);
     assert_asks(r"a.dir=C:\data", LiteralBackslashes, &[&[("a.dir", r"C:\data")], &[("a.dir", "C:data")]]);
     assert_asks(r"a.dir=C:\new", LiteralBackslashes, &[&[("a.dir", r"C:\new")], &[("a.dir", "C:\new")]]);
+    assert_asks(r"a.b=x y\nz w", LiteralBackslashes, &[&[("a.b", r"x y\nz w")], &[("a.b", "x y\nz w")]]);
     assert_asks(r"a.dir=C:\users", LiteralBackslashes, &[&[("a.dir", r"C:\users")]]);
     assert_asks("a.d=C:\\\nb=1", LiteralBackslashes, &[&[("a.d", "C:\\"), ("b", "1")], &[("a.d", "C:b=1")]]);
     assert_asks("A=a,\\\nb=2\n", LiteralBackslashes, &[&[("A", "a,\\"), ("b", "2")], &[("A", "a,b=2")]]);
@@ -51,9 +55,7 @@ fn value_that_is_read_as_syntax_is_not_imported_as_empty() {
 #[test]
 fn ordinary_backslashes_need_no_question() {
     for (written, value) in [
-        (r#""-----BEGIN KEY-----\nabc\n-----END KEY-----""#, "-----BEGIN KEY-----\nabc\n-----END KEY-----"),
-        (r#""Hello\nWorld""#, "Hello\nWorld"),
-        (r#""line one\nline two""#, "line one\nline two"),
+        (r#""say \"hi\" for \$5""#, r#"say "hi" for $5"#),
         (r#""C:\\new\\reports""#, r"C:\new\reports"),
         (r#""C:\data""#, r"C:\data"),
         (r"'C:\new'", r"C:\new"),
@@ -118,8 +120,33 @@ fn csv_import_trims_column_padding_but_keeps_spaces_inside_quotes() {
 #[test]
 fn a_row_that_may_be_a_header_raises_a_question() {
     assert_asks("db.host,db1\ndb.port,1\n", Header, &[&[("db.port", "1")], &[("db.host", "db1"), ("db.port", "1")]]);
+    assert_asks("Region,Europe\n/a,1\n", Header, &[&[("/a", "1")], &[("Region", "Europe"), ("/a", "1")]]);
     assert_asks("version,3\n/a,1\n", Header, &[&[("/a", "1")], &[("version", "3"), ("/a", "1")]]);
     assert_asks("a,1\nname,value\nb,2\n", Header, &[&[("b", "2")], &[("a", "1"), ("name", "value"), ("b", "2")]]);
+}
+
+#[test]
+fn a_column_or_field_that_may_change_a_key_or_value_raises_a_question() {
+    for (file, cause) in [
+        ("path,key,value\n/secret,a,MQ==\n", "Line 2: column 1 may"),
+        ("key,value,ttl\na,MQ==,60\n", "Line 2: column 3 may"),
+        ("key;value;\na;MQ==;secret\n", "Line 2: column 3 may"),
+        ("| key | value | lease |\n|-|-|-|\n| a | MQ== | 7 |\n", "Line 3: column 3 may"),
+        (r#"[{"key": "a", "value": "MQ==", "encoding": "base64"}]"#, "Line 1: a field other than"),
+        (r#"{"key": "a", "value": "MQ==", "secret": true}"#, "Line 1: a field other than"),
+        ("- {key: a, value: MQ==, prefix: /secret}\n", "Line 1: a field other than"),
+    ] {
+        assert_refused(file, cause);
+        assert_asks(file, IgnoreFields, &[&[("a", "MQ==")]]);
+    }
+    let decoded = ImportOptions { decode: Some(ImportDecoding::Base64Values), ..answer(IgnoreFields, true) };
+    assert_reads(r#"[{"key": "a", "value": "MQ==", "encoding": "base64"}]"#, decoded, Json, &[("a", "1")], &[Ignored]);
+}
+
+#[test]
+fn notes_and_empty_fields_need_no_question() {
+    assert_reads("key,value,ttl,Comment\n/a,1,,old\n", AUTO, Csv, &[("/a", "1")], &[Ignored]);
+    assert_reads(r#"[{"key":"/a","value":"1","ttl":null,"note":"old"}]"#, AUTO, Json, &[("/a", "1")], &[Ignored]);
 }
 
 #[test]
@@ -147,11 +174,15 @@ fn a_structure_that_may_be_one_value_raises_a_question() {
 }
 
 #[test]
-fn lines_that_may_not_be_keys_and_values_need_a_confirmation() {
+fn plain_etcdctl_output_needs_a_confirmation_that_no_value_has_a_line_break() {
+    for file in ["/app/paths\nsearch:\n/usr/bin\nthen fail\n/zone\na b\n", "a\nx y\nb\nz w\n", "/a\nx y\n"] {
+        assert_eq!(offered_readings(file, "Use etcdctl get -w json"), ["line_pairs=true"]);
+        assert!(parse(file.as_bytes(), "", ImportFormat::EtcdctlSimple.into()).is_err());
+    }
     assert_asks("/a\n/b\n/c\n/d\n", LinePairs, &[&[("/a", "/b"), ("/c", "/d")]]);
     assert_asks("foo\nbar\n", LinePairs, &[&[("foo", "bar")]]);
     assert_asks("/b\n1\n/a\n2\n", LinePairs, &[&[("/b", "1"), ("/a", "2")]]);
-    assert_asks("/a\nx\r\n", TrimSpaces, &[&[("/a", "x")], &[("/a", "x\r")]]);
+    assert_asks_with(single_lines(), "/a\nx\r\n", TrimSpaces, &[&[("/a", "x")], &[("/a", "x\r")]]);
 }
 
 #[test]
@@ -168,7 +199,7 @@ fn name_field_is_used_as_the_key_only_if_a_record_has_no_key_field() {
     let record = "{\"name\":\"/a\",\"value\":\"1\"}\n";
     assert_reads(record.repeat(2), AUTO, Ndjson, &[("/a", "1"); 2], &[]);
     assert_reads(record, AUTO, JsonMap, &[("name", "/a"), ("value", "1")], &[]);
-    assert_reads(r#"[{"name":"x","key":"/a","value":"1"}]"#, AUTO, Json, &[("/a", "1")], &[Ignored]);
+    assert_asks(r#"[{"name":"x","key":"/a","value":"1"}]"#, IgnoreFields, &[&[("/a", "1")]]);
     assert_reads("[{name: /a, value: 1}]", AUTO, Yaml, &[("/a", "1")], &[]);
 }
 

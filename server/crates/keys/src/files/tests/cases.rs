@@ -39,7 +39,7 @@ fn sample_files_parse_in_every_encoding_with_or_without_a_file_name() {
         for (number, file) in encoding_variants(&read_case_file(&name)).iter().enumerate() {
             for hint in [name.as_str(), ""] {
                 let (records, report) =
-                    parse(file, hint, AUTO).unwrap_or_else(|error| panic!("{name} {number}: {error}"));
+                    parse(file, hint, single_lines()).unwrap_or_else(|error| panic!("{name} {number}: {error}"));
                 let pair = |record: KeyRecord| (record.key.to_string(), String::from_utf8(record.value).unwrap());
                 let actual: BTreeMap<_, _> = records.into_iter().map(pair).collect();
                 assert_eq!((&actual, report.warnings), (&expected, Vec::new()), "{name} {number}");
@@ -90,8 +90,13 @@ fn ambiguous_and_unsupported_files_are_refused_with_the_cause() {
 #[test]
 fn files_without_values_need_a_confirmation() {
     for name in ["etcdctl-keys-only.txt", "etcdctl-keys-only-json.json"] {
-        assert_asks(read_case_file(name), ImportSwitch::EmptyValues, &[&[("/app/host", ""), ("/app/port", "")]]);
-        assert!(parse(&read_case_file(name), name, answer(ImportSwitch::EmptyValues, false)).is_err());
+        assert_asks_with(
+            single_lines(),
+            read_case_file(name),
+            ImportSwitch::EmptyValues,
+            &[&[("/app/host", ""), ("/app/port", "")]],
+        );
+        assert!(parse(&read_case_file(name), name, single_lines().with(ImportSwitch::EmptyValues, false)).is_err());
     }
 }
 

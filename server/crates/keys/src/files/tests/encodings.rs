@@ -18,7 +18,7 @@ fn a_legacy_encoding_is_read_only_if_the_user_names_it() {
         let file = encoding_rs::WINDOWS_1251.encode(text).0;
         let readings = offered_readings(&file, &format!("Line {line}: the text is not valid UTF-8"));
         assert!(readings.contains(&"encoding=windows-1251".to_owned()));
-        assert_reads(&file, encoding("windows-1251"), Csv, &[("/a", "Привет")], &[]);
+        assert_reads(&file, encoding("windows-1251").with(ImportSwitch::Header, true), Csv, &[("/a", "Привет")], &[]);
         for reading in readings {
             assert!(text::named(reading.trim_start_matches("encoding=")).is_ok(), "{reading}");
         }
@@ -60,13 +60,14 @@ fn a_byte_order_mark_takes_precedence_over_the_named_encoding() {
 fn utf16_without_a_byte_order_mark_must_be_named() {
     for text in ["/app/host,db1\n/app/port,5432\n", "/app/host\ndb1\n/app/port\n5432\n"] {
         assert!(offered_readings(utf16(text), "NUL bytes").contains(&"encoding=utf-16le".to_owned()));
-        let (records, report) = parse(&utf16(text), "", encoding("utf-16le")).unwrap();
+        let (records, report) =
+            parse(&utf16(text), "", encoding("utf-16le").with(ImportSwitch::LinePairs, true)).unwrap();
         assert!(records[1].value == b"5432" && report.summary().ends_with("UTF-16LE"));
     }
 }
 
 #[test]
 fn binary_values_of_plain_etcdctl_output_pass_unchanged() {
-    let (records, _) = parse(b"/a\nk8s\0\xff\xfe\r\n/b\n\xcf\xf0\n", "", AUTO).unwrap();
+    let (records, _) = parse(b"/a\nk8s\0\xff\xfe\r\n/b\n\xcf\xf0\n", "", single_lines()).unwrap();
     assert!(records[0].value == b"k8s\0\xff\xfe\r" && records[1].value == b"\xcf\xf0");
 }

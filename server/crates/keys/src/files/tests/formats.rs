@@ -2,7 +2,7 @@
 
 use super::*;
 use ImportFormat::{Consul, Csv, Env, Etcdctl, EtcdctlSimple, Json, JsonMap, Ndjson, Properties, Tsv, Yaml};
-use ImportSwitch::{Flatten, LinePairs, Partial};
+use ImportSwitch::{Flatten, LinePairs, LiteralBackslashes, Partial};
 use ParseWarningKind::{Ignored, LargeValue};
 
 #[test]
@@ -91,7 +91,7 @@ fn import_reads_etcdctl_json_streams_consul_json_and_key_value_arrays() {
     );
     let api = r#"[{"LockIndex":0,"Key":"app/","Flags":0,"Value":null},{"Key":"app/a","Flags":0,"Value":"MQ=="}]"#;
     assert_reads(api, AUTO, Consul, &[("app/", ""), ("app/a", "1")], &[]);
-    assert_reads(r#"[{"Key":"/a","Value":"1","ttl":5}]"#, AUTO, Json, &[("/a", "1")], &[Ignored]);
+    assert_reads(r#"[{"Key":"/a","Value":"1","modifiedIndex":5}]"#, AUTO, Json, &[("/a", "1")], &[Ignored]);
 }
 
 #[test]
@@ -112,7 +112,6 @@ fn csv_and_tsv_exports_from_spreadsheets_are_parsed() {
         "key, value\n/app/host, db1\n/app/port, 5432\n",
         "key,value\r/app/host,db1\r/app/port,5432\r",
         "/app/host,db1\n/app/port,5432\n",
-        "Schlüssel;Wert\n/app/host;db1\n/app/port;5432\n",
     ] {
         assert_reads(file, AUTO, Csv, APP_PAIRS, &[]);
     }
@@ -135,7 +134,7 @@ fn value_resembling_a_csv_header_is_not_detected_as_csv() {
 fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
     let file = "# note\nexport A=1 # note\nB = 'x # \\n'\nC=\"a\\n \\\"b\\\"\nc\"\nD=$HOME#1\nE=\nF=a=b\n";
     let pairs = [("A", "1"), ("B", "x # \\n"), ("C", "a\n \"b\"\nc"), ("D", "$HOME#1"), ("E", ""), ("F", "a=b")];
-    assert_reads(file, AUTO, Env, &pairs, &[]);
+    assert_reads(file, answer(LiteralBackslashes, false), Env, &pairs, &[]);
     assert_reads("/app/host=db1\n/app/port=5432\n", AUTO, Env, APP_PAIRS, &[]);
     assert_refused("A=1\nsecret\n", "Line 2: expected NAME=value");
     for value in [r#""{"secret":1}""#, "'secret' word", "'secret';"] {
@@ -155,10 +154,10 @@ fn properties_files_are_parsed_with_java_escapes_and_line_continuations() {
 #[test]
 fn plain_etcdctl_output_is_not_mistaken_for_the_format_of_its_values() {
     for value in ["key,value", "a=b", "a: 1", "{\"a\":1}"] {
-        assert_reads(format!("/a\n{value}\n"), AUTO, EtcdctlSimple, &[("/a", value)], &[]);
+        assert_reads(format!("/a\n{value}\n"), single_lines(), EtcdctlSimple, &[("/a", value)], &[]);
     }
-    assert_reads("/a b,c\n1\n", AUTO, EtcdctlSimple, &[("/a b,c", "1")], &[]);
-    assert_reads("/app/host\ndb1\n/app/port\r\n5432\r\n \n", AUTO, EtcdctlSimple, APP_PAIRS, &[]);
+    assert_reads("/a b,c\n1\n", single_lines(), EtcdctlSimple, &[("/a b,c", "1")], &[]);
+    assert_reads("/app/host\ndb1\n/app/port\r\n5432\r\n \n", single_lines(), EtcdctlSimple, APP_PAIRS, &[]);
     assert_refused("/a\n1\n/secret\n", "Line 3: the last key has no value line");
 }
 
