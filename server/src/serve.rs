@@ -3,10 +3,11 @@
 //! The data directory is locked before anything in it is accessed. After a stop signal, no new request is accepted,
 //! open streams end, and the process exits within five seconds regardless of clients.
 
+use crate::http::connections::{self, Timeouts};
 use crate::http::peer::PeerPolicy;
 use crate::settings::{Settings, SettingsError};
 use crate::state::AppState;
-use crate::tls::{self, Certificates, Peer, TlsError};
+use crate::tls::{self, Certificates, TlsError};
 use crate::{router, setup_link};
 use quorate_core::Console;
 use quorate_core::clock::{Clock, SystemClock};
@@ -212,23 +213,19 @@ pub async fn run(
         metrics_allow_local: settings.metrics_allow_local,
     };
     let state = AppState::new(console.clone(), policy, stop.clone());
-    let app = router::build(&state).into_make_service_with_connect_info::<Peer>();
-    let server = axum::serve(listener, app).with_graceful_shutdown(stop.clone().cancelled_owned());
+    let server = connections::serve(listener, router::build(&state), Timeouts::DEFAULT, stop.clone());
     let deadline = async {
         stop.cancelled().await;
         tokio::time::sleep(SHUTDOWN_GRACE_PERIOD).await;
     };
-    let result = tokio::select! {
-        result = server => result,
-        () = deadline => {
-            tracing::warn!("aborting requests that did not finish before the shutdown timeout");
-            Ok(())
-        }
-    };
+    tokio::select! {
+        () = server => {}
+        () = deadline => tracing::warn!("aborting requests that did not finish before the shutdown timeout"),
+    }
     if tokio::time::timeout(CLOSE_TIMEOUT, console.stop()).await.is_err() {
         tracing::warn!("timed out closing host connections");
     }
-    result.map_err(|source| StartError::System { context: "the listener failed", source })
+    Ok(())
 }
 
 /// Loads the certificate to serve, or returns `None` without TLS.
@@ -245,17 +242,16 @@ fn wrap_listener(
     settings: &Settings,
     stop: &CancellationToken,
 ) -> Result<tls::Listener, StartError> {
-    let io_error = |source| StartError::System { context: "cannot get the listener's address", source };
     let url = settings.public_url();
     let Some(certificates) = certificates(settings)? else {
         console.auth.set_public_url_and_certificate(ServingInfo { url: url.to_string(), certificate: None });
-        return tls::Listener::plain(listener).map_err(io_error);
+        return Ok(tls::Listener::plain(listener));
     };
     let config = certificates.config()?;
     let reload_task = Arc::clone(&certificates).auto_reload(console.clone(), url.clone());
     certificates.announce(console, &url);
     tokio::spawn(stop.clone().run_until_cancelled_owned(reload_task));
-    tls::Listener::tls(listener, config, url.to_string()).map_err(io_error)
+    Ok(tls::Listener::tls(listener, config, url.to_string()))
 }
 
 async fn listen(address: SocketAddr) -> Result<TcpListener, StartError> {

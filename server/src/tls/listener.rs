@@ -3,11 +3,8 @@
 //! A stalled client cannot block others. Each handshake runs in its own task with a deadline, and concurrent handshakes
 //! are limited both in total and per address.
 
-use axum::extract::connect_info::Connected;
-use axum::serve::IncomingStream;
 use rustls::ServerConfig;
 use std::collections::HashMap;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +28,6 @@ const READY_QUEUE_SIZE: usize = 64;
 type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
 pub struct Listener {
-    address: SocketAddr,
     transport: Transport,
 }
 
@@ -42,33 +38,19 @@ enum Transport {
 
 impl Listener {
     /// Creates a listener for plain HTTP.
-    pub fn plain(tcp: TcpListener) -> io::Result<Self> {
-        Ok(Self { address: tcp.local_addr()?, transport: Transport::Plain(tcp) })
+    pub fn plain(tcp: TcpListener) -> Self {
+        Self { transport: Transport::Plain(tcp) }
     }
 
     /// Creates a TLS listener. Clients that send plain HTTP get an error that names `url`.
-    pub fn tls(tcp: TcpListener, config: ServerConfig, url: String) -> io::Result<Self> {
-        let address = tcp.local_addr()?;
+    pub fn tls(tcp: TcpListener, config: ServerConfig, url: String) -> Self {
         let (sender, ready) = mpsc::channel(READY_QUEUE_SIZE);
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let accept_task = tokio::spawn(accept_tls_connections(tcp, acceptor, sender, url.into())).abort_handle();
-        Ok(Self { address, transport: Transport::Tls { ready, accept_task } })
+        Self { transport: Transport::Tls { ready, accept_task } }
     }
-}
 
-impl Drop for Listener {
-    fn drop(&mut self) {
-        if let Transport::Tls { accept_task, .. } = &self.transport {
-            accept_task.abort();
-        }
-    }
-}
-
-impl axum::serve::Listener for Listener {
-    type Io = Stream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Stream, SocketAddr) {
+    pub(crate) async fn accept(&mut self) -> (Stream, SocketAddr) {
         match &mut self.transport {
             Transport::Plain(tcp) => {
                 let (stream, peer) = accept(tcp).await;
@@ -81,21 +63,19 @@ impl axum::serve::Listener for Listener {
             },
         }
     }
+}
 
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if let Transport::Tls { accept_task, .. } = &self.transport {
+            accept_task.abort();
+        }
     }
 }
 
 /// The address that a connection came from.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer(pub SocketAddr);
-
-impl Connected<IncomingStream<'_, Listener>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, Listener>) -> Self {
-        Self(*stream.remote_addr())
-    }
-}
 
 /// Accepts a connection and disables Nagle's algorithm. Otherwise the end of a response would wait for the client's
 /// delayed ACK, which takes 40 ms on Linux.
