@@ -44,9 +44,9 @@ async fn admit_within(
     let (parts, body) = request.into_parts();
     let work = Work::of(&parts.method, parts.uri.path());
     let (mut chunks, mut received) = (body.into_data_stream().fuse(), Vec::new());
-    receive(&mut chunks, &mut received, work.head_bytes()).await?;
-
     let length = header_text(&parts, header::CONTENT_LENGTH).parse().ok();
+    receive(&mut chunks, &mut received, work.head_bytes(length, is_authenticated(&parts))).await?;
+
     let share = match work.share_mib(&received, length) {
         0 => None,
         mib if is_authenticated(&parts) => match budget.reserve(mib, max_wait).await {

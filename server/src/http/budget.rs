@@ -3,9 +3,11 @@
 //! A request reserves its share once, before its handler runs, so two requests never wait for each other. Snapshots,
 //! operations and alerts do not run in a request, and so never wait for the budget.
 
+use flate2::read::MultiGzDecoder;
 use http::Method;
 use quorate_domain::operations::OperationKind;
 use serde_json::Value;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -18,6 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LARGEST_KEY_FILE_MIB: u32 = 384;
 /// A few pages of keys, or a few parts of a stored file. An unread export was measured at about 27 MiB.
 const STREAM_MIB: u32 = 40;
+/// A page of keys from each side of a comparison. As a small share, it lets a search run beside transfers.
+const PAGE_SCAN_MIB: u32 = 24;
 /// The parts of an S3 upload. This share also limits the blocking threads, of which an upload holds up to three.
 const SNAPSHOT_UPLOAD_MIB: u32 = 48;
 /// A node of a document's tree can take two bytes in the file, and over a hundred in memory.
@@ -26,8 +30,9 @@ const KEY_FILE_EXPANSION: u64 = 64;
 const BODY_EXPANSION: u64 = 6;
 /// The router refuses a larger JSON body.
 const LARGEST_BODY_MIB: u32 = 96;
-/// Deflate's maximum. The parser's own limit is lower only for files that need the largest share anyway.
-const GZIP_EXPANSION: u64 = 1032;
+/// A key file of up to this size is received before its share is calculated. Exports compress by 10 to 50 times, so a
+/// larger gzip file often needs the largest share anyway.
+const MEASURED_FILE_BYTES: usize = 256 << 10;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// A body of up to this size needs no share, so that a login or a recovery never waits.
@@ -75,6 +80,11 @@ pub(crate) enum Work {
     Download,
     /// Reads a stored key file, or writes one from an opened snapshot.
     KeyFileScan,
+    /// Holds many versions of a value.
+    KeyHistory,
+    /// Reads values page by page.
+    PageScan,
+    /// Plans an operation. A start plans it again.
     Plan,
     Other,
 }
@@ -109,7 +119,13 @@ impl Work {
                 | ["plans", "differences"]
                 | ["rpc", "preview_import" | "import_diff" | "keys_from_snapshot" | "plan_differences"],
             ) => Self::KeyFileScan,
-            ("POST", ["plans"] | ["rpc", "plan"]) => Self::Plan,
+            ("GET" | "HEAD", ["clusters", _, "keys", "history"]) | (_, ["rpc", "key_history"]) => Self::KeyHistory,
+            (
+                "POST",
+                ["clusters", _, "keys", "compare" | "search" | "sizes"]
+                | ["rpc", "compare_keys" | "search_keys" | "scan_key_sizes"],
+            ) => Self::PageScan,
+            ("POST", ["plans" | "operations"] | ["rpc", "plan" | "start"]) => Self::Plan,
             _ => Self::Other,
         }
     }
@@ -119,9 +135,11 @@ impl Work {
     }
 
     /// How much of the body `share_mib` needs.
-    pub(super) fn head_bytes(self) -> usize {
+    pub(super) fn head_bytes(self, length: Option<u64>, is_authenticated: bool) -> usize {
         match self {
-            Self::KeyFileUpload => GZIP_MAGIC.len(),
+            Self::KeyFileUpload if !is_authenticated => 0,
+            Self::KeyFileUpload if length > Some(MEASURED_FILE_BYTES as u64) => GZIP_MAGIC.len(),
+            Self::KeyFileUpload => MEASURED_FILE_BYTES + 1,
             Self::SnapshotUpload => 0,
             _ => SMALL_BODY_BYTES + 1,
         }
@@ -129,28 +147,47 @@ impl Work {
 
     /// The share of a request whose body begins with `head` and has the announced `length`. It can be 0.
     pub(super) fn share_mib(self, head: &[u8], length: Option<u64>) -> u32 {
-        let expanded = |factor: u64, max: u32| {
+        let expanded = |length: Option<u64>, factor: u64, max: u32| {
             let mib = length.unwrap_or(u64::MAX).saturating_mul(factor).div_ceil(1 << 20);
             u32::try_from(mib).map_or(max, |mib| mib.min(max))
         };
-        let body = if head.len() > SMALL_BODY_BYTES { expanded(BODY_EXPANSION, LARGEST_BODY_MIB) } else { 0 };
+        let body = if head.len() > SMALL_BODY_BYTES { expanded(length, BODY_EXPANSION, LARGEST_BODY_MIB) } else { 0 };
         match self {
             Self::KeyFileUpload => {
-                let compression = if head.starts_with(&GZIP_MAGIC) { GZIP_EXPANSION } else { 1 };
-                STREAM_MIB + expanded(compression * KEY_FILE_EXPANSION, LARGEST_KEY_FILE_MIB - STREAM_MIB)
+                STREAM_MIB
+                    + expanded(key_file_bytes(head, length), KEY_FILE_EXPANSION, LARGEST_KEY_FILE_MIB - STREAM_MIB)
             }
             Self::SnapshotUpload => SNAPSHOT_UPLOAD_MIB,
-            Self::Download | Self::KeyFileScan => STREAM_MIB + body,
+            Self::Download | Self::KeyFileScan | Self::KeyHistory => STREAM_MIB + body,
+            Self::PageScan => PAGE_SCAN_MIB + body,
             Self::Plan if body > 0 || plans_key_transfer(head) => STREAM_MIB + body,
             Self::Plan | Self::Other => body,
         }
     }
 }
 
+/// The uncompressed size of a key file, if it is known. Counting stops where the largest share is certain.
+fn key_file_bytes(head: &[u8], length: Option<u64>) -> Option<u64> {
+    let is_whole_file = length.unwrap_or(head.len() as u64) <= MEASURED_FILE_BYTES as u64;
+    match (head.starts_with(&GZIP_MAGIC), is_whole_file) {
+        (true, true) => {
+            let limit = (u64::from(LARGEST_KEY_FILE_MIB) << 20) / KEY_FILE_EXPANSION;
+            let mut text = MultiGzDecoder::new(head).take(limit);
+            // The parser stops at the same error, and reports it.
+            let _ = io::copy(&mut text, &mut io::sink());
+            Some(limit - text.limit())
+        }
+        (true, false) => None,
+        (false, true) => Some(head.len() as u64),
+        (false, false) => length,
+    }
+}
+
 /// Whether a plan request is for a kind whose planner reads all the values that it would write.
 fn plans_key_transfer(body: &[u8]) -> bool {
     let request: Value = serde_json::from_slice(body).unwrap_or_default();
-    let is_requested = |kind: &OperationKind| request["kind"] == kind.name() || request["plan"]["kind"] == kind.name();
+    let kinds = [&request["kind"], &request["plan"]["kind"], &request["start"]["kind"]];
+    let is_requested = |kind: &OperationKind| kinds.iter().any(|requested| requested.as_str() == Some(kind.name()));
     [OperationKind::ImportKeys, OperationKind::CopyKeys].iter().any(is_requested)
 }
 
@@ -177,6 +214,13 @@ mod tests {
         }
         assert_eq!(share(Method::POST, "/api/v1/plans", r#"{"kind": "import_keys"}"#), STREAM_MIB);
         assert_eq!(share(Method::POST, "/rpc/plan", r#"{"plan": {"kind": "copy_keys"}}"#), STREAM_MIB);
+        assert_eq!(share(Method::POST, "/api/v1/operations", r#"{"kind": "import_keys"}"#), STREAM_MIB);
+        assert_eq!(share(Method::POST, "/rpc/start", r#"{"start": {"kind": "copy_keys"}}"#), STREAM_MIB);
+        assert_eq!(share(Method::GET, "/api/v1/clusters/c/keys/history", ""), STREAM_MIB);
+        assert_eq!(share(Method::POST, "/rpc/key_history", ""), STREAM_MIB);
+        for path in ["/api/v1/clusters/c/keys/compare", "/api/v1/clusters/c/keys/sizes", "/rpc/search_keys"] {
+            assert_eq!(share(Method::POST, path, ""), PAGE_SCAN_MIB, "{path}");
+        }
         assert_eq!(share(Method::POST, "/transfers/snapshots", ""), SNAPSHOT_UPLOAD_MIB);
     }
 
@@ -185,9 +229,19 @@ mod tests {
         let share = |head: &[u8], length| Work::KeyFileUpload.share_mib(head, length);
         assert_eq!(share(b"{\"", Some(1 << 20)), 104);
         assert_eq!(share(b"{\"", Some(512 << 20)), LARGEST_KEY_FILE_MIB);
-        assert_eq!(share(b"{\"", None), LARGEST_KEY_FILE_MIB);
-        assert_eq!(share(&GZIP_MAGIC, Some(1000)), 103);
+        assert_eq!(share(&vec![b'{'; MEASURED_FILE_BYTES + 1], None), LARGEST_KEY_FILE_MIB);
+        assert_eq!(share(b"{}", None), 41, "the head is the whole file");
         assert_eq!(share(&GZIP_MAGIC, Some(1 << 20)), LARGEST_KEY_FILE_MIB);
+    }
+
+    #[test]
+    fn small_gzip_file_has_the_share_of_its_content() {
+        let mut member = Vec::new();
+        let text = io::repeat(b'a').take(1 << 20);
+        flate2::read::GzEncoder::new(text, flate2::Compression::fast()).read_to_end(&mut member).unwrap();
+        let share = |file: &[u8]| Work::KeyFileUpload.share_mib(file, Some(file.len() as u64));
+        assert_eq!([1, 2, 7].map(|count| share(&member.repeat(count))), [104, 168, LARGEST_KEY_FILE_MIB]);
+        assert_eq!(share(&[&member[..], b"damaged"].concat()), 104);
     }
 
     #[tokio::test]

@@ -1,8 +1,13 @@
 //! Many or large requests. The benchmark `crowd` measures the memory and the timeouts.
 
+use crate::keys::ClusterFixture;
 use crate::support::{Api, App, Browser, PASSWORD, until};
+use flate2::Compression;
+use flate2::read::GzEncoder;
+use quorate_domain::Role;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use std::io::Read;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -13,7 +18,7 @@ async fn snapshot_count(api: &Api) -> usize {
     api.get("/snapshots").await.as_array().expect("snapshots").len()
 }
 
-/// Starts snapshot uploads that send no data, and returns once they fill the budget.
+/// Starts snapshot uploads that send no data, and returns once all that fit in the budget have started.
 async fn stall_uploads(app: &App, api: &Api, count: usize) -> Vec<TcpStream> {
     let headers = format!("host: {}\r\nauthorization: Bearer {}\r\ncontent-length: 100000", app.address, api.token);
     let mut connections = Vec::new();
@@ -24,7 +29,7 @@ async fn stall_uploads(app: &App, api: &Api, count: usize) -> Vec<TcpStream> {
         connection.write_all(request.as_bytes()).await.expect("request");
         connections.push(connection);
     }
-    until("the uploads have started", || async move { snapshot_count(api).await >= ADMITTED_UPLOADS }).await;
+    until("the uploads have started", || async move { snapshot_count(api).await >= count.min(ADMITTED_UPLOADS) }).await;
     connections
 }
 
@@ -49,6 +54,20 @@ async fn soak_upload_that_finds_no_memory_is_told_when_to_retry() {
     assert_eq!(upload.status(), StatusCode::TOO_MANY_REQUESTS);
     assert_eq!(upload.headers()["retry-after"], "10");
     assert_eq!(upload.json::<Value>().await.expect("problem")["kind"], "throttled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_gzip_key_file_is_accepted_beside_slow_transfers() {
+    let fixture = ClusterFixture::new(1).await;
+    let text: String = (0..3000).map(|n| format!("{{\"key\":\"/app/{n}\",\"value\":\"{}\"}}\n", n * n)).collect();
+    let mut file = Vec::new();
+    GzEncoder::new(text.as_bytes(), Compression::default()).read_to_end(&mut file).expect("gzip");
+    assert!(file.len() > 6000);
+    let _connections = stall_uploads(&fixture.app, &fixture.admin, 3).await;
+
+    let upload = fixture.cluster_request(Role::Admin, Method::POST, "/keys/files", &[]).body(file);
+    let stored: Value = upload.send().await.expect("response").json().await.expect("json");
+    assert_eq!(stored["keys"], "3000", "{stored}");
 }
 
 async fn head(browser: &Browser<'_>, path: &str) -> Response {
