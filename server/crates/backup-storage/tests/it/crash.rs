@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 
 const CRASH_DIR_ENV_VAR: &str = "QUORATE_VAULT_CRASH_DIR";
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
-/// The size of the test file. It exceeds the file size limit of `child_process_writes_a_snapshot_to_a_full_disk`.
+/// The size of the test file. It exceeds the file size limit of `write_a_snapshot_to_a_full_disk`.
 const FILE_BYTES: usize = 6 * 1024 * 1024;
 
 fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
@@ -22,9 +22,7 @@ fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
 }
 
 /// The child process of the crash test. It aborts after writing all data, before the rename.
-#[tokio::test]
-async fn child_process_aborts_before_renaming_the_part_file() {
-    let Ok(dir) = std::env::var(CRASH_DIR_ENV_VAR) else { return };
+async fn abort_before_renaming_the_part_file(dir: String) {
     let vault = local_vault(Path::new(&dir));
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
     writer.write(pseudo_random_bytes(FILE_BYTES)).await.unwrap();
@@ -36,11 +34,18 @@ async fn child_process_aborts_before_renaming_the_part_file() {
 
 #[tokio::test]
 async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
+    if let Ok(dir) = std::env::var(CRASH_DIR_ENV_VAR) {
+        return abort_before_renaming_the_part_file(dir).await;
+    }
     let dir = private_dir();
     assert!(
-        !run_child("crash::child_process_aborts_before_renaming_the_part_file", dir.path(), "ulimit -c 0;")
-            .status
-            .success()
+        !run_child(
+            "crash::crash_before_the_rename_leaves_a_part_file_that_cleanup_removes",
+            dir.path(),
+            "ulimit -c 0;"
+        )
+        .status
+        .success()
     );
     let vault = local_vault(dir.path());
     let part = format!("{NAME}.part");
@@ -50,9 +55,7 @@ async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
 }
 
 /// The child process of the full-disk test. Its files are limited to 2 MiB, so the write fails as on a full disk.
-#[tokio::test]
-async fn child_process_writes_a_snapshot_to_a_full_disk() {
-    let Ok(dir) = std::env::var(CRASH_DIR_ENV_VAR) else { return };
+async fn write_a_snapshot_to_a_full_disk(dir: String) {
     let vault = local_vault(Path::new(&dir));
     let error = vault
         .put(NAME, ContentKind::Other, None, chunks(&pseudo_random_bytes(FILE_BYTES), 32 * 1024))
@@ -66,9 +69,12 @@ async fn child_process_writes_a_snapshot_to_a_full_disk() {
 
 #[tokio::test]
 async fn full_disk_is_reported_and_leaves_no_file() {
+    if let Ok(dir) = std::env::var(CRASH_DIR_ENV_VAR) {
+        return write_a_snapshot_to_a_full_disk(dir).await;
+    }
     let dir = private_dir();
     let output =
-        run_child("crash::child_process_writes_a_snapshot_to_a_full_disk", dir.path(), "trap '' XFSZ; ulimit -f 2048;");
+        run_child("crash::full_disk_is_reported_and_leaves_no_file", dir.path(), "trap '' XFSZ; ulimit -f 2048;");
     let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && text.contains("full disk reported, no file left"), "{text}");
     assert_eq!(files(dir.path()), [""; 0]);

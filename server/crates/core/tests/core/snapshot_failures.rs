@@ -110,10 +110,12 @@ fn small_disk_dir() -> Option<PathBuf> {
     Some(folder)
 }
 
-/// Runs only as a child process: a console with backup storage on a 152 MiB disk that other programs also write to.
+/// A console with backup storage on a 152 MiB disk that other programs also write to.
 #[test]
-fn child_process_snapshot_and_upload_fail_on_a_full_disk() {
-    let Some(folder) = small_disk_dir() else { return };
+fn full_disk_is_reported_and_leaves_no_snapshot_files() {
+    let Some(folder) = small_disk_dir() else {
+        return run_on_small_disk(152, "snapshot_failures::full_disk_is_reported_and_leaves_no_snapshot_files");
+    };
     // By default, 61 tasks run between two polls of the test, which can be enough for the whole transfer.
     let runtime = tokio::runtime::Builder::new_current_thread().event_interval(1).enable_all().build().unwrap();
     runtime.block_on(snapshot_and_upload_fail_on_a_full_disk(folder));
@@ -151,9 +153,4 @@ async fn snapshot_and_upload_fail_on_a_full_disk(folder: PathBuf) {
     assert!(snapshot.state == SnapshotState::Failed && snapshot.problem.contains("is full"), "{snapshot:?}");
     assert_eq!(files(&folder), Vec::<String>::new());
     fixture.console.stop().await;
-}
-
-#[test]
-fn full_disk_is_reported_and_leaves_no_snapshot_files() {
-    run_on_small_disk(152, "snapshot_failures::child_process_snapshot_and_upload_fail_on_a_full_disk");
 }

@@ -9,11 +9,8 @@ use std::process::Command;
 
 const DIR_VARIABLE: &str = "QUORATE_STORE_CRASH_DIR";
 
-/// The child process of the crash test. It does nothing when run on its own.
-#[tokio::test]
-async fn child_process_aborts_during_a_transaction() {
-    let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
-    let dir = Path::new(&dir);
+/// The child process of the crash test.
+async fn abort_during_a_transaction(dir: &Path) {
     let _lock = DataDirLock::acquire(dir).unwrap();
     let store = open(dir).await;
     let mut tx = store.begin().await.unwrap();
@@ -29,9 +26,12 @@ async fn child_process_aborts_during_a_transaction() {
 
 #[tokio::test]
 async fn crash_keeps_only_committed_changes_and_releases_the_lock() {
+    if let Ok(dir) = std::env::var(DIR_VARIABLE) {
+        return abort_during_a_transaction(Path::new(&dir)).await;
+    }
     let dir = tempfile::tempdir().unwrap();
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "crash::child_process_aborts_during_a_transaction"])
+        .args(["--exact", "crash::crash_keeps_only_committed_changes_and_releases_the_lock"])
         .env(DIR_VARIABLE, dir.path())
         .output()
         .unwrap();

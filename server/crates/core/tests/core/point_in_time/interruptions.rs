@@ -4,6 +4,7 @@ use super::{apply_txn, continuous_backup_fixture, keyspace_at, restore};
 use crate::support::{DAY, Fixture, HOUR, MINUTE};
 use futures::FutureExt;
 use quorate_core::Actor;
+use quorate_domain::ProblemKind;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::backups::continuous::PointInTimeRequest;
 use quorate_domain::backups::snapshots::SnapshotOrigin;
@@ -47,6 +48,7 @@ async fn soak_snapshot_build_concurrent_with_retention_is_correct_or_fails_clean
     let fixture = continuous_backup_fixture().await;
     let expected = fixture.pitr_put_and_wait("/a", "3").await;
     fixture.pitr_put_and_wait("/a", "4").await;
+    let expiring = fixture.store.base_snapshots(&fixture.id).await.unwrap().remove(0);
     fixture.clock.advance(DAY);
     fixture.pitr_run_maintenance().await;
     fixture.pitr_wait_for_counts().await;
@@ -59,7 +61,10 @@ async fn soak_snapshot_build_concurrent_with_retention_is_correct_or_fails_clean
             restore(&mut target, VERSION, &fixture.vault_dir().join(&built.name), &[]).await;
             assert_eq!(keyspace_at(&target.client(0), 0).await, expected);
         }
-        Err(_) => {
+        Err(problem) => {
+            // The only valid cause is that retention deleted the base snapshot that the build had selected.
+            let names_base = problem.title.contains(expiring.id.as_str()) || problem.title.contains(&expiring.name);
+            assert!(names_base && matches!(problem.kind, ProblemKind::NotFound | ProblemKind::Conflict), "{problem:?}");
             assert!(fixture.rows().await.iter().all(|row| !matches!(row.origin, SnapshotOrigin::PointInTime { .. })))
         }
     }
