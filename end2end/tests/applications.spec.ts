@@ -73,3 +73,32 @@ test("the primary buttons add an application for Patroni and for each folder", a
     await etcd.stop();
   }
 });
+
+test("removing a cluster without a snapshot needs the accepted loss of its CA key", async ({ page, console: server }) => {
+  const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
+  let cluster: string | undefined;
+  try {
+    await server.api.run("adopt_cluster", { name: "unsaved", endpoint: etcd.client, daily_backup: false });
+    ({ id: cluster } = await server.api.healthy("unsaved", 1));
+    // The first application creates the CA.
+    await server.api.post(`/clusters/${cluster}/applications`, { name: "app", prefixes: ["/app/"] });
+    await logIn(page, server.logins.admin);
+    await open(page, `/clusters/${cluster}/maintenance`);
+    await page.getByRole("button", { name: "Remove from console…" }).click();
+
+    const dialog = page.locator("dialog[open]");
+    const remove = dialog.getByRole("button", { name: "Remove from console", exact: true });
+    await expect(dialog).toContainText("The CA key is deleted");
+    await dialog.getByLabel("Name", { exact: true }).fill("unsaved");
+    await expect(remove).toBeDisabled();
+    await dialog.getByRole("checkbox", { name: "Accept the loss of the CA key" }).check();
+    await shotsWideAndNarrow(page, "remove-cluster-ca-key");
+    await remove.click();
+    await expect(page.getByText("Cluster removed from the console")).toBeVisible();
+    cluster = undefined;
+  } finally {
+    await page.goto("about:blank");
+    if (cluster) await server.api.call("DELETE", `/clusters/${cluster}?accept=ca_key`);
+    await etcd.stop();
+  }
+});
