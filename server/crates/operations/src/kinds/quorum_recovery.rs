@@ -107,6 +107,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     };
     let plan = v2.add_to_recovery(planner, (&report.survivors, &report.standalone), source_host(&source), plan);
     let mut plan = auth.add_to(Box::pin(plan).await);
+    if let Some(snapshot) = &inputs.snapshot {
+        plan.warnings.extend(restoring::source::loss_warnings(snapshot, &report.catalog.good_data()));
+    }
     let survivor =
         report.member_data(source_host(&source)).filter(|_| matches!(source, RecoverySource::Survivor { .. }));
     let replayed = survivor.and_then(|data| data.revision_upper_bound(data.last.map(|last| last.index)));

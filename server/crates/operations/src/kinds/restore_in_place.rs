@@ -16,12 +16,11 @@ use crate::restoring::{
     smallest_quota, unregistered_host_check, unusable_config_check,
 };
 use crate::service::STOP_TIMEOUT_SECONDS;
-use quorate_domain::backups::good_data::{Catalog, GoodData};
+use quorate_domain::backups::good_data::Catalog;
 use quorate_domain::backups::restore_history::RestoreHistory;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::restored_auth::AuthChoice;
-use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::all_members_stop_text;
@@ -64,7 +63,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
         discard: params.discard_v2_keys,
     };
     let mut plan = auth.add_to(Box::pin(v2.add_to_restore(planner, &live, plan)).await);
-    plan.warnings.extend(loss_warnings(&snapshot, &catalog.good_data()));
+    plan.warnings.extend(source::loss_warnings(&snapshot, &catalog.good_data()));
     search.report(&mut plan, snapshot.revision, requested);
     Ok(plan)
 }
@@ -84,18 +83,6 @@ async fn newest_before_loss(
     };
     let mut search = source::newest(planner, &params.cluster, &|catalog| catalog.before(Some(loss)).sources).await?;
     Ok((search.require_snapshot("snapshot")?, search))
-}
-
-/// After a loss, the revisions of the snapshot and of the cluster belong to two histories.
-fn loss_warnings(snapshot: &Snapshot, good: &GoodData) -> Vec<Warning> {
-    if !good.is_before_loss || snapshot.after_loss {
-        return Vec::new();
-    }
-    let newer = good.sources.first().filter(|newest| Some(JsonU64(newest.revision)) > snapshot.revision);
-    let newer =
-        newer.map(|newest| format!("Revision {} of {} is newer than this snapshot.", newest.revision, newest.name()));
-    let since = "Everything written since the loss of data is discarded.".to_owned();
-    [since].into_iter().chain(newer).map(Warning::Declared).collect()
 }
 
 /// `unregistered` names the members whose hosts are not registered.

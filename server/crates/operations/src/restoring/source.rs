@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::error::PlanError;
 use crate::plan::{Plan, Warning};
 use quorate_domain::ClusterId;
-use quorate_domain::backups::good_data::{Catalog, GoodSource, LOG_OMISSIONS};
+use quorate_domain::backups::good_data::{Catalog, GoodData, GoodSource, LOG_OMISSIONS};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::acceptance::OLDER_DATA;
@@ -123,6 +123,18 @@ impl Search {
             plan.params = requested;
         }
     }
+}
+
+/// After a loss, the revisions of the snapshot and of the cluster belong to two histories.
+pub(crate) fn loss_warnings(snapshot: &Snapshot, good: &GoodData) -> Vec<Warning> {
+    if !good.is_before_loss || snapshot.after_loss {
+        return Vec::new();
+    }
+    let newer = good.sources.first().filter(|newest| Some(JsonU64(newest.revision)) > snapshot.revision);
+    let newer =
+        newer.map(|newest| format!("Revision {} of {} is newer than this snapshot.", newest.revision, newest.name()));
+    let since = "Everything written since the loss of data is discarded.".to_owned();
+    [since].into_iter().chain(newer).map(Warning::Declared).collect()
 }
 
 /// Says what a snapshot that was built from the log lacks.

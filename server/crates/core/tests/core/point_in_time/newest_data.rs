@@ -43,6 +43,11 @@ async fn fix_of_a_loss_has_every_recorded_write() {
     assert_eq!(snapshot_of(&fixture, &named).await.id, base.id);
     assert!(named.warnings.contains(&"Revision 3 of the continuous backup is newer than this snapshot.".to_owned()));
 
+    // The host is not registered, so this recovery knows no survivor.
+    let recovery = fixture.plan(&Actor::cli(), "rescue_cluster", required).await.unwrap();
+    assert_eq!(recovery.params["way"], json!({"from": "snapshot", "snapshot": built.id}));
+    assert!(recovery.warnings.contains(&"Everything written since the loss of data is discarded.".to_owned()));
+
     fixture.console.stop().await;
     let file = fixture.vault_dir().join(&built.name);
     restore(&mut fixture.etcd, VERSION, &file, &[]).await;
