@@ -348,6 +348,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
         let losses = losses.get().unwrap_or_default();
         Vec::from_iter(choices.into_iter().filter(|(loss, _)| losses.contains(loss)))
     };
+    let keeps_ca_key = move || !losses.get().unwrap_or_default().contains(&CredentialLoss::CaKey);
     let cluster = StoredValue::new(id.clone());
     Effect::new(move |_| {
         if open.get() {
@@ -376,7 +377,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     view! {
         <ConfirmDialog open=open title=title confirm_label="Remove from console" task=task disabled=is_incomplete on_confirm=remove>
             <p>"The console stops monitoring this cluster. Hosts, members and data are not changed."</p>
-            <p>"Its CA key and access restrictions stay with its snapshots, and return if you adopt it again."</p>
+            {move || keeps_ca_key().then(|| view! { <p>"Its CA key and access restrictions stay with its snapshots, and return if you adopt it again."</p> })}
             {crate::pages::backups::log_expiry_notice(cluster.get_value(), open)}
             {move || required().into_iter().map(loss_field).collect_view()}
             <p>"To confirm, type "<strong translate="no">{move || name.get()}</strong>"."</p>
