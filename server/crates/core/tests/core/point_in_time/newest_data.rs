@@ -8,6 +8,7 @@ use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::plan::{PlanView, Verdict};
+use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment};
 use quorate_testkit::etcd::VERSION;
 use serde_json::{Value, json};
 
@@ -76,5 +77,20 @@ async fn damaged_log_fails_a_check_with_its_cost_and_offers_its_intact_part() {
     let accepted = plan(&fixture, &fix).await;
     assert!(accepted.checks.iter().all(|check| check.name != "newest_data"));
     assert_eq!(snapshot_of(&fixture, &accepted).await.revision, Some(JsonU64(3)));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn replacement_needs_the_admin_role_in_its_source() {
+    let fixture = continuous_backup_fixture().await;
+    fixture.pitr_put_and_wait("/app/b", "after the base").await;
+    let params = json!({"from": fixture.id, "purpose": "copy", "install": {"name": "copy", "members": []}});
+
+    for (role, kind) in [(ClusterRole::None, ProblemKind::NotFound), (ClusterRole::Operator, ProblemKind::Forbidden)] {
+        let clusters = vec![RoleAssignment { cluster: fixture.id.clone(), role }];
+        let actor = Actor { rights: Rights { clusters, ..Rights::from_role(Role::Admin) }, ..Actor::cli() };
+        assert_eq!(fixture.plan(&actor, "restore_new", params.clone()).await.unwrap_err().kind, kind);
+    }
+    assert_eq!(fixture.rows().await.len(), 1, "no snapshot was built");
     fixture.console.stop().await;
 }
