@@ -12,7 +12,7 @@ import { PUT, longestGap } from "../lib/writer.mjs";
 const ROUNDS = Number(process.env.ROUNDS ?? 3);
 const MIB = Number(process.env.MIB ?? 1024);
 const MEMBERS = (process.env.MEMBERS ?? "1 2 3").split(" ").map(Number);
-const PATH = ["3.5.36", "3.6.17", "3.7.4"];
+const PATH = ["3.5.37", "3.6.18", "3.7.5"];
 /** A member that is being defragmented accepts a request and does not answer, so the client's timeout is part of the gap. */
 const TIMEOUT_MS = 150;
 

@@ -27,9 +27,9 @@ export async function check(api, url, login) {
   for (const member of view.members) {
     assert.equal(member.role, "voter");
     assert.equal(member.reachability.state, "answering");
-    assert.equal(member.status.version, "3.5.36");
+    assert.equal(member.status.version, "3.5.37");
   }
-  fact(`cluster demo: 3 healthy voting members run etcd 3.5.36, and ${leader.name} is the leader`);
+  fact(`cluster demo: 3 healthy voting members run etcd 3.5.37, and ${leader.name} is the leader`);
 
   const listed = JSON.parse(etcdctl(1, "member list -w json --hex"));
   assert.deepEqual(listed.members.map((m) => m.ID).sort(), view.members.map((m) => m.id).sort());

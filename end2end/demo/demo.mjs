@@ -40,8 +40,8 @@ function freshLogin() {
 async function setUp(api, login) {
   say(`registering ${NUMBERS.length} hosts`);
   const hosts = await api.addLabHosts(NUMBERS);
-  say("installing etcd 3.5.36 with mutual TLS on lab1, lab2 and lab3");
-  await api.install("demo", hosts.slice(0, 3), { scheme: "https", version: "3.5.36", daily_backup: true }, { onStep: (step, at) => say(`  ${at.steps_done + 1}/${at.steps_total} ${step}`) });
+  say("installing etcd 3.5.37 with mutual TLS on lab1, lab2 and lab3");
+  await api.install("demo", hosts.slice(0, 3), { scheme: "https", version: "3.5.37", daily_backup: true }, { onStep: (step, at) => say(`  ${at.steps_done + 1}/${at.steps_total} ${step}`) });
   const view = await api.healthy("demo");
   say(`cluster demo has ${view.members.length} members`);
   say(`writing ${SAMPLE_KEYS.size} sample keys`);

@@ -31,7 +31,7 @@ case $1 in
     fi
     step 2 "Building the console, the host image and etcd (about 15 minutes on two cores the first time)"
     # The build has long stretches on one core, which leave room for the image.
-    { lab "$OWNER" setup && lab "$OWNER" mirror 3.5.36; } &
+    { lab "$OWNER" setup && lab "$OWNER" mirror 3.5.37; } &
     image=$!
     end2end/setup/build.sh
     wait "$image"

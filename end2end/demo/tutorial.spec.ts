@@ -60,7 +60,7 @@ test("the tutorial works as written", async ({ page }) => {
     await link(page, "Install a cluster").click();
     await page.getByLabel(label("Cluster name")).fill("billing");
     for (const name of ["lab4", "lab5", "lab6"]) await page.getByRole("checkbox", { name }).check();
-    await expect(page.getByRole("radio", { name: "3.5.36" })).toBeChecked();
+    await expect(page.getByRole("radio", { name: "3.5.37" })).toBeChecked();
     await button(page, "Review the plan").click();
     await expect(button(page, "Install")).toBeEnabled();
     await screenshot(page, "plan");

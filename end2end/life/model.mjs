@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 
-export const VERSIONS = ["3.5.36", "3.6.17", "3.7.4"];
+export const VERSIONS = ["3.5.37", "3.6.18", "3.7.5"];
 
 /** Returns a function that picks an item of a list. The same seed gives the same choices. */
 export function picker(seed) {

@@ -89,7 +89,7 @@ lab_up() { # lab_up OWNER N
 
 # Provides etcd to the tests that need no hosts: from the lab's cache, or else from a mirror that needs no root.
 etcd_releases_without_lab() {
-  local newest=cache/mirror/v3.7.4/SHA256SUMS
+  local newest=cache/mirror/v3.7.5/SHA256SUMS
   [[ -e $LAB_DIR/$newest ]] || QUORATE_LAB_DIR=$TOP/target/lab
   [[ -e $QUORATE_LAB_DIR/$newest ]] || LAB_DIR=$QUORATE_LAB_DIR "$LAB_SH" mirror
 }

@@ -92,9 +92,9 @@ test("every operation kind has the same defaults on its page and in the API @soa
     await page.getByLabel("Target version").selectOption("other");
     await page.getByLabel("Other version").fill(version);
   };
-  await compare("upgrade_cluster", { cluster, version: "3.6.17" }, `${at}/upgrade`, () => target("3.6.17"));
-  await api.run("upgrade_cluster", { cluster, version: "3.6.17" });
-  await compare("downgrade_cluster", { cluster, version: "3.5.36" }, `${at}/downgrade`, () => target("3.5.36"));
+  await compare("upgrade_cluster", { cluster, version: "3.6.18" }, `${at}/upgrade`, () => target("3.6.18"));
+  await api.run("upgrade_cluster", { cluster, version: "3.6.18" });
+  await compare("downgrade_cluster", { cluster, version: "3.5.37" }, `${at}/downgrade`, () => target("3.5.37"));
 
   const cleanup = { cluster, items: [] as string[] };
   await compare("clean_up", cleanup, `${at}/cleanup`, async () => {

@@ -119,9 +119,9 @@ test("a cluster is installed with TLS: wizard, plan, password, run, overview", a
   for (const host of wipedHosts) await choose(page, host);
   await page.getByRole("radio", { name: "3.5.16" }).check();
   await page.getByLabel("Download URL").fill(MIRROR);
-  // What this source lacks is said, the newest 3.5 that it has is offered, and what was chosen stays.
+  // What this source lacks is said, the newest 3.5 that it has is proposed, and what was chosen stays.
   await expect(page.locator(".choice", { has: page.getByRole("radio", { name: "3.5.33" }) })).toContainText("not available from this source");
-  await expect(page.getByRole("radio", { name: "3.5.36", exact: true })).toHaveCount(1);
+  await expect(page.getByRole("radio", { name: "3.5.37 recommended" })).toHaveCount(1);
   await expect(page.locator(".choice", { has: page.getByRole("radio", { name: "3.5.30" }) })).toContainText("5 known issues");
   await expect(page.getByText(/changelogs as of \d{4}-/)).toBeVisible();
   await expect(page.getByRole("radio", { name: "3.5.16" })).toBeChecked();

@@ -173,12 +173,9 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
 
   await test.step("the patch release and compaction", async () => {
     await expect(step("patch_release"), "an early step says what a later one needs").toContainText("Patroni 3.0.2");
-    // The lab's mirror ends one patch release earlier, so the step stays open.
-    await expect(step("patch_release").locator(".button-primary")).toHaveText("Upgrade to 3.5.37…");
-    const api = new Api(server.url, token);
-    const [{ id }] = await api.list("/clusters");
-    await api.run("upgrade_cluster", { cluster: id, version: "3.5.36" });
-    await api.call("PUT", `/clusters/${id}/finding-settings`, { not_needed: ["patch_release"] });
+    await user.press("Upgrade to 3.5.37…");
+    await user.press("Upgrade");
+    await user.finishOperation();
     await user.press("Enable compaction…");
     await user.press("Change");
     await user.finishOperation();
@@ -281,7 +278,7 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
   await test.step("the report and the daily check", async () => {
     await region("Readiness").getByRole("link", { name: "Report" }).click();
     await expect(page.getByRole("heading", { level: 1, name: "Audit report" })).toBeVisible();
-    await expect(region("Readiness").getByRole("cell", { name: "Done", exact: true })).toHaveCount(9);
+    await expect(region("Readiness").getByRole("cell", { name: "Done", exact: true })).toHaveCount(10);
     for (const prefix of [`/service/${SCOPE}/`, "/billing/"]) await expect(region("etcd users")).toContainText(`readwrite on prefix ${prefix}`);
     await user.look("report");
     await page.pdf({ format: "A4", path: `${TOP}target/playwright/shots/production-report.pdf` });

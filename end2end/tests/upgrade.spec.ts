@@ -16,12 +16,12 @@ test("an upgrade to 3.7 is planned through the intermediate releases", async ({ 
   await page.getByRole("button", { name: "Review the plan" }).click();
   await expect(page.getByText("Invalid version “3.7”")).toBeVisible();
 
-  await page.getByLabel("Other version").fill("3.7.4");
+  await target.selectOption("3.7.5");
   await page.getByLabel("Download URL").fill(MIRROR);
   await shotsWideAndNarrow(page, "upgrade-form");
   await page.getByRole("button", { name: "Review the plan" }).click();
   await expect(page.getByRole("button", { name: "Upgrade", exact: true })).toBeVisible({ timeout: 30_000 });
-  for (const version of ["3.5.36", "3.6.17", "3.7.4"]) await expect(page.getByRole("main")).toContainText(version);
+  for (const version of ["3.5.37", "3.6.18", "3.7.5"]) await expect(page.getByRole("main")).toContainText(version);
   await shotsWideAndNarrow(page, "upgrade-plan");
 });
 
@@ -50,8 +50,8 @@ test("a setting is changed, and survives an upgrade and a downgrade @soak", asyn
   await done();
 
   for (const [path, button, version, setting] of [
-    ["upgrade", "Upgrade", "3.6.17", "InitialCorruptCheck=true"],
-    ["downgrade", "Downgrade", "3.5.36", "experimental-initial-corrupt-check: true"],
+    ["upgrade", "Upgrade", "3.6.18", "InitialCorruptCheck=true"],
+    ["downgrade", "Downgrade", "3.5.37", "experimental-initial-corrupt-check: true"],
   ]) {
     await open(page, `/clusters/${cluster.id}/${path}`);
     await page.getByLabel("Target version").selectOption(version);

@@ -7,7 +7,7 @@ KUBERNETES_PROGRAMS=(kubelet kubeadm kubectl kube-apiserver kube-controller-mana
 KUBERNETES_UPSTREAM=${KUBERNETES_UPSTREAM:-https://dl.k8s.io}
 # Of kubernetes-server-linux-amd64.tar.gz, as published in Kubernetes' CHANGELOG-1.34.md.
 KUBERNETES_SHA512=6dacc62cf3def4873c680bd308fa88eb0ee857e4ca4e19723921172f7e6d4f7f774ea7742d59fa051807856896affb4fe86e55fc2612e2c3f729e5e10cde3200
-IMAGE_ETCD=3.6.17
+IMAGE_ETCD=3.6.18
 
 kubernetes_from_conda() { # kubernetes_from_conda PREFIX
   command -v micromamba >/dev/null &&

@@ -28,11 +28,11 @@ use std::time::Duration;
 /// The default etcd version for tests.
 pub const VERSION: &str = "3.5.16";
 /// The current release of the 3.5 line in the lab's mirror.
-pub const ETCD_3_5: &str = "3.5.36";
+pub const ETCD_3_5: &str = "3.5.37";
 /// The current release of the 3.6 line in the lab's mirror.
-pub const ETCD_3_6: &str = "3.6.17";
+pub const ETCD_3_6: &str = "3.6.18";
 /// The current release of the 3.7 line in the lab's mirror.
-pub const ETCD_3_7: &str = "3.7.4";
+pub const ETCD_3_7: &str = "3.7.5";
 /// How long a cluster may take to converge. It is generous, so that a loaded machine does not fail tests.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The deadline of a single call, in tests that are not about deadlines.

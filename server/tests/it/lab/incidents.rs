@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 const MIRROR_URL: &str = "http://10.77.0.1:8000";
 const YAML_LAYOUT: &str = "yaml+fast";
-const CURRENT_LAYOUT: &str = "yaml+fast+v3.5.36";
+const CURRENT_LAYOUT: &str = "yaml+fast+v3.5.37";
 const TLS_LAYOUT: &str = "env-tls+fast";
 
 /// Shell code that precedes each script. It defines `$conf`, `$data`, `$bin` and `restart`, which restarts etcd without
@@ -61,7 +61,7 @@ struct Incident {
     manual_fix: &'static str,
     /// The kind of operation that the finding offers, after any manual fix. Empty if the cluster needs no operation.
     fix: &'static str,
-    /// Whether a client writes throughout. It needs etcd 3.5.36 without TLS.
+    /// Whether a client writes throughout. It needs etcd 3.5.37 without TLS.
     has_writer: bool,
     /// Whether `fault` is a deliberate stop that delays the offer of `fix`.
     is_withheld: bool,
@@ -141,10 +141,10 @@ incidents! {
         ..UNSAFE_RESTART
     };
     soak_older_binary_is_replaced_while_the_member_runs: Incident {
-        layout: "yaml+fast+v3.6.17",
+        layout: "yaml+fast+v3.6.18",
         fault: "curl -fsS http://10.77.0.1:8000/v3.5.16/etcd-v3.5.16-linux-$(dpkg --print-architecture).tar.gz | tar -xz -C /tmp
                 mv /tmp/etcd-v3.5.16-*/etcd $bin",
-        evidence: "is etcd 3.5.16, which cannot join a cluster of etcd 3.6.17",
+        evidence: "is etcd 3.5.16, which cannot join a cluster of etcd 3.6.18",
         ..UNSAFE_RESTART
     };
     soak_missing_binaries_are_reinstalled_without_quorum: Incident {
@@ -494,7 +494,7 @@ async fn soak_network_partition_and_changed_etcd_root_password_each_raise_a_find
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_diagnosis_finds_no_fault_in_a_healthy_cluster_on_any_layout() {
-    let variants = ["yaml+wal-dir+data-link", "env-tls+data-mount+secure-path", "yaml+v3.7.4+login"];
+    let variants = ["yaml+wal-dir+data-link", "env-tls+data-mount+secure-path", "yaml+v3.7.5+login"];
     let layouts = ["debian", "rpm", "env-root", "flags", "yaml-tls", "host-names", "any-address"];
     for layout in layouts.into_iter().chain(variants) {
         let cluster = LabCluster::adopted(layout, 1, 1).await;

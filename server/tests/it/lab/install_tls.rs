@@ -39,13 +39,13 @@ pub(super) async fn assert_mutual_tls(env: &LabEnv) {
 async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits_them() {
     let env = LabEnv::new(4).await;
     let required = |env: &LabEnv, name: &str, host: usize| json!({"name": name, "members": [{"host": env.host_ids[host]}], "download_url": env.lab.mirror()});
-    for version in ["3.5.36", "3.6.17"] {
+    for version in ["3.5.37", "3.6.18"] {
         link_etcd_binaries(env.app.data_dir(), version);
     }
     let params = required(&env, "demo", 0);
     let cluster = LabCluster::install(env, 1, params).await;
     let (env, app) = (&cluster.env, &cluster.env.app);
-    assert!(etcdctl(env, 0, "endpoint status").await.contains(", 3.5.36,"));
+    assert!(etcdctl(env, 0, "endpoint status").await.contains(", 3.5.37,"));
     assert_eq!(app.get(&format!("/clusters/{}/schedules", cluster.id)).await[0]["given"]["cron"], "0 2 * * *");
     until(TIMEOUT, "the schedule's first snapshot and the base snapshot are verified", async || {
         app.get("/snapshots").await.to_string().matches(r#""content":{"#).count() == 2
@@ -54,7 +54,7 @@ async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits
 
     cluster.run("add_member", cluster.add_member_params(1)).await;
     cluster
-        .run("upgrade_cluster", json!({"cluster": cluster.id, "version": "3.6.17", "download_url": env.lab.mirror()}))
+        .run("upgrade_cluster", json!({"cluster": cluster.id, "version": "3.6.18", "download_url": env.lab.mirror()}))
         .await;
     etcdctl(env, 1, "put kept yes").await;
     let snapshot = cluster.take_verified_snapshot_id().await;
@@ -66,7 +66,7 @@ async fn soak_required_parameters_give_tls_and_a_snapshot_and_a_restore_inherits
     let restored = cluster.run("restore_new", replacement).await;
     assert!(!restored.to_string().contains("PRIVATE KEY"));
     assert_eq!(etcdctl(env, 2, "get kept --print-value-only").await, "yes\n");
-    assert!(etcdctl(env, 2, "endpoint status").await.contains(", 3.6.17,"));
+    assert!(etcdctl(env, 2, "endpoint status").await.contains(", 3.6.18,"));
     let revision = async |host| {
         let response: Value = serde_json::from_str(&etcdctl(env, host, "get kept -w json").await).expect("JSON");
         response["header"]["revision"].as_u64().expect("a revision")

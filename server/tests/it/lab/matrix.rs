@@ -287,7 +287,7 @@ layouts! {
     soak_any_address: "any-address",
     soak_login_wal_dir_and_linked_data: "env-tls+fast+login+wal-dir+data-link",
     soak_mounted_data: "rpm+data-mount",
-    soak_etcd_3_5: "yaml-tls+login+v3.5.36",
-    soak_etcd_3_6: "flags+login+v3.6.17",
-    soak_etcd_3_7: "env-tls+fast+login+v3.7.4",
+    soak_etcd_3_5: "yaml-tls+login+v3.5.37",
+    soak_etcd_3_6: "flags+login+v3.6.18",
+    soak_etcd_3_7: "env-tls+fast+login+v3.7.5",
 }

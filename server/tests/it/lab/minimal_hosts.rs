@@ -53,7 +53,7 @@ async fn soak_life_cycle_on_debian_13_without_a_download_route() {
     assert_eq!(cluster.env.app.wait_for(&path, |drill| !drill["ended_at"].is_null()).await["problem"], "");
     cluster.run_and_proceed("restore_in_place", restore).await;
     cluster.assert_restored().await;
-    cluster.run("upgrade_cluster", json!({"cluster": cluster.id, "version": "3.5.36"})).await;
+    cluster.run("upgrade_cluster", json!({"cluster": cluster.id, "version": "3.5.37"})).await;
 
     cluster.env.lab.kill(cluster.host(1)).await;
     cluster.recover_quorum_with_first_hosts(1).await;

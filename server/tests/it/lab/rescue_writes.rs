@@ -96,17 +96,17 @@ async fn soak_recovery_keeps_every_acknowledged_write_on_3_5() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_keeps_every_acknowledged_write_on_3_6() {
-    assert_acknowledged_writes_survive("3.6.17", LabCluster::recover).await;
+    assert_acknowledged_writes_survive("3.6.18", LabCluster::recover).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_keeps_every_acknowledged_write_on_3_7() {
-    assert_acknowledged_writes_survive("3.7.4", LabCluster::recover).await;
+    assert_acknowledged_writes_survive("3.7.5", LabCluster::recover).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_runbook_keeps_every_acknowledged_write() {
-    assert_acknowledged_writes_survive("3.6.17", LabCluster::recover_by_runbook).await;
+    assert_acknowledged_writes_survive("3.6.18", LabCluster::recover_by_runbook).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

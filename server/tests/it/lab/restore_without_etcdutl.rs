@@ -8,7 +8,7 @@ use serde_json::json;
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_and_recovery_upload_etcdutl_and_remove_it_afterwards() {
     let env = LabEnv::with_login(2, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")]).await;
-    env.lab.build_layout("yaml+fast+v3.6.17", 2).await;
+    env.lab.build_layout("yaml+fast+v3.6.18", 2).await;
     let params = env.adopt_params().await;
     let cluster = LabCluster::adopt(env, params).await;
     cluster.wait_healthy(2).await;

@@ -26,7 +26,7 @@ async fn life_cycle(data_dir: &str) -> LabCluster {
     let snapshot = cluster.take_verified_snapshot_id().await;
     cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
     cluster.wait_healthy(1).await;
-    cluster.run("upgrade_cluster", cluster.upgrade_params("3.5.36")).await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params("3.5.37")).await;
 
     cluster.run("add_member", cluster.add_member_params(1)).await;
     cluster.env.lab.kill(cluster.host(1)).await;

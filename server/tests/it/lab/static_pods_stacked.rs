@@ -48,7 +48,7 @@ impl ContainerCluster {
     }
 
     async fn assert_plans_refer_user_to_kubeadm(&self) {
-        let upgrade = json!({"cluster": self.cluster.id, "version": "3.7.4"});
+        let upgrade = json!({"cluster": self.cluster.id, "version": "3.7.5"});
         self.assert_refused("upgrade_cluster", upgrade, "kubeadm upgrade").await;
         self.assert_refused("rotate_ca", self.cluster.params(), "kubeadm").await;
         let plan = self.cluster.plan("edit_settings", self.quota_params()).await;

@@ -19,7 +19,7 @@ drop() { nft "add table inet fault; add chain inet fault in { type filter hook p
 "#;
 const INNOCENT: &str = "job innocent 'etcdctl watch /innocent & while sleep 2; do etcdctl put /innocent 1; done'";
 const SMALL_QUOTA: &str = "echo 'quota-backend-bytes: 67108864' >>$conf";
-const LOGIN_LAYOUT: &str = "yaml+login+v3.5.36";
+const LOGIN_LAYOUT: &str = "yaml+login+v3.5.37";
 
 #[derive(Clone, Copy)]
 struct Incident {
@@ -37,7 +37,7 @@ struct Incident {
 }
 
 const BASE: Incident = Incident {
-    layout: "yaml+v3.5.36",
+    layout: "yaml+v3.5.37",
     setup: "",
     on_leader: "",
     on_follower: "",
@@ -64,7 +64,7 @@ incidents! {
         ..BASE
     };
     soak_big_reads: Incident {
-        layout: "yaml+v3.6.17",
+        layout: "yaml+v3.6.18",
         on_follower: "fill 27; job culprit 'while sleep 1; do etcdctl get --prefix /reports/; done'",
         code: "expensive_requests",
         evidence: &["{follower} ("],
@@ -165,7 +165,7 @@ incidents! {
         ..BASE
     };
     soak_peer_name_does_not_resolve: Incident {
-        layout: "host-names+v3.5.36",
+        layout: "host-names+v3.5.37",
         on_follower: "echo '127.0.0.1 localhost' >/etc/hosts; drop tcp dport 2380; restart",
         evidence: &["the name does not resolve", "host of {follower_name}"],
         ..BASE
@@ -277,7 +277,7 @@ impl LabCluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn monitoring_causes_no_warning_in_the_log_and_its_traffic_is_marked() {
-    let cluster = LabCluster::adopted("env-tls+fast+v3.6.17", 1, 1).await;
+    let cluster = LabCluster::adopted("env-tls+fast+v3.6.18", 1, 1).await;
     cluster.exec(0, "journalctl --cursor-file=/root/cursor -n 1").await;
 
     assert!(cluster.get("/certificates").await.items().all(|status| status["problem"] == ""));

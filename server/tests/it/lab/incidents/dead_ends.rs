@@ -5,7 +5,7 @@ use quorate_testkit::etcd::ETCD_3_6;
 use quorate_testkit::tcp::{Listener, pipe};
 
 const REPLACED: Incident = Incident { layout: CURRENT_LAYOUT, has_writer: true, fix: "replace_member", ..MEMBER_DOWN };
-const ENV_LAYOUT: &str = "rpm+fast+v3.5.36";
+const ENV_LAYOUT: &str = "rpm+fast+v3.5.37";
 
 incidents! {
     soak_member_that_was_added_again_with_its_old_data_joins: Incident {
@@ -43,9 +43,9 @@ incidents! {
         has_writer: true,
         hosts: &[1, 2],
         fault: r#"drop_in ExecStart= "ExecStart=$bin --enable-v2"
-                curl -fsS http://10.77.0.1:8000/v3.6.17/etcd-v3.6.17-linux-$(dpkg --print-architecture).tar.gz | tar -xz -C /tmp
-                install /tmp/etcd-v3.6.17-*/etcd $bin; restart"#,
-        evidence: "changed from 3.5.36 to 3.6.17",
+                curl -fsS http://10.77.0.1:8000/v3.6.18/etcd-v3.6.18-linux-$(dpkg --print-architecture).tar.gz | tar -xz -C /tmp
+                install /tmp/etcd-v3.6.18-*/etcd $bin; restart"#,
+        evidence: "changed from 3.5.37 to 3.6.18",
         ..NO_QUORUM
     };
     // https://github.com/etcd-io/etcd/issues/13509

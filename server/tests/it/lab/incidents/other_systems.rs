@@ -82,10 +82,10 @@ async fn soak_restart_is_refused_if_the_user_of_a_container_cannot_open_its_data
 async fn soak_restart_is_refused_if_the_tag_moved_to_an_incompatible_image() {
     let test = ContainerCluster::adopt("containers.sh", "compose", 1).await;
     let move_tag = r#"mkdir -p /root/image/usr/local/bin
-        curl -s http://10.77.0.1:8000/v3.5.36/etcd-v3.5.36-linux-amd64.tar.gz | tar -xzC /root/image/usr/local/bin --strip-components=1
+        curl -s http://10.77.0.1:8000/v3.5.37/etcd-v3.5.37-linux-amd64.tar.gz | tar -xzC /root/image/usr/local/bin --strip-components=1
         tar -cC /root/image . | docker import - localhost/etcd:lab"#;
     test.exec_with_helpers(0, move_tag).await;
-    assert_contains_all(&test.cluster.restart_checks().await, &["\"fail\"", "image", "3.5.36"]);
+    assert_contains_all(&test.cluster.restart_checks().await, &["\"fail\"", "image", "3.5.37"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

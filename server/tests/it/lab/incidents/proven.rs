@@ -11,7 +11,7 @@ incidents! {
         ..NO_QUORUM
     };
     soak_default_environment_file_of_a_package_is_reverted: Incident {
-        layout: "rpm+fast+v3.5.36",
+        layout: "rpm+fast+v3.5.37",
         has_writer: true,
         fault: "printf '%s\\n' ETCD_NAME=default ETCD_DATA_DIR=/var/lib/etcd/default.etcd \\
                   ETCD_LISTEN_CLIENT_URLS=http://localhost:2379 ETCD_ADVERTISE_CLIENT_URLS=http://localhost:2379 >$conf; restart",

@@ -38,7 +38,7 @@ async fn soak_installed_member_with_tls_and_authentication_is_replaced_on_its_ho
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_adopted_member_with_tls_and_authentication_is_replaced_on_its_host() {
-    let cluster = LabCluster::adopt_with_test_key("env-tls+fast+login+v3.6.17").await;
+    let cluster = LabCluster::adopt_with_test_key("env-tls+fast+login+v3.6.18").await;
     cluster.reinstall_and_replace(1).await;
 
     let read = format!("ENDPOINTS=https://{}:2379 /root/client/etcdctl get /incident", cluster.host(1).address);

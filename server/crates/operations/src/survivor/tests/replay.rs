@@ -84,14 +84,14 @@ async fn assert_tail_is_kept(version: &str) {
 
 #[tokio::test]
 async fn soak_uncommitted_entries_are_kept_on_every_release_line() {
-    for version in ["3.5.16", "3.5.36", "3.6.17", "3.7.4"] {
+    for version in ["3.5.16", "3.5.37", "3.6.18", "3.7.5"] {
         assert_tail_is_kept(version).await;
     }
 }
 
 #[tokio::test]
 async fn soak_torn_record_drops_only_its_own_write() {
-    let (mut cluster, leader) = cluster_with_a_tail("3.6.17", false).await;
+    let (mut cluster, leader) = cluster_with_a_tail("3.6.18", false).await;
     let data = cluster.member(leader).data_dir();
     let (held, end) = (keys_in_wal(&data), usize::try_from(plan_commit(&data).await.offset).unwrap());
 
@@ -130,7 +130,7 @@ async fn soak_later_elections_do_not_matter_but_later_entries_are_never_cut() {
 
 #[tokio::test]
 async fn soak_entries_before_a_new_segment_are_kept() {
-    let mut cluster = EtcdCluster::start_version("3.7.4", 2).await;
+    let mut cluster = EtcdCluster::start_version("3.7.5", 2).await;
     let leader = cluster.wait_for_leader_among(&[0, 1]).await;
     let data = cluster.member(leader).data_dir();
     // A segment ends after 64,000,000 bytes.
