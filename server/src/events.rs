@@ -304,31 +304,15 @@ impl EventStream {
                         if matches!(serialized.message(), LiveMessage::Hello { .. } | LiveMessage::Findings) {
                             self.queue_alert_count();
                         }
-                        return Some(self.without_hidden_names(serialized));
+                        if let Some(shown) = self.console.operations.message_shown_to(&self.rights, serialized).await {
+                            return Some(shown);
+                        }
                     }
                     Some(_) => {}
                 },
             }
         }
         None
-    }
-
-    fn without_hidden_names(&self, serialized: Arc<SerializedMessage>) -> Arc<SerializedMessage> {
-        let has_text = matches!(serialized.message(), LiveMessage::Operation { .. } | LiveMessage::Output { .. });
-        if !has_text || !self.rights.has_key_rules() {
-            return serialized;
-        }
-
-        let (names, mut message) =
-            (self.console.clusters.hidden_patroni_names(&self.rights), serialized.message().clone());
-        match &mut message {
-            LiveMessage::Operation { summary, entry, .. } => {
-                names.hide_all(entry.iter_mut().map(|entry| &mut entry.detail).chain([&mut summary.reason]));
-            }
-            LiveMessage::Output { lines, .. } => names.hide_in_output(lines),
-            _ => {}
-        }
-        SerializedMessage::new(message)
     }
 
     fn should_send(&self, message: &LiveMessage) -> bool {

@@ -5,7 +5,6 @@ use crate::api::problem::{ApiProblem, ProblemBody};
 use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
-use quorate_core::CoreError;
 use quorate_domain::Problem;
 use quorate_domain::operations::host_maintenance::{HostLock, RebootRisk};
 use serde::Deserialize;
@@ -50,8 +49,7 @@ pub async fn begin_host_maintenance(
     let accept: Result<Vec<_>, _> = options.accept.split_terminator(',').map(RebootRisk::parse).collect();
     let accept = accept.map_err(|message| Problem::field("accept", message))?;
     let operations = &state.console.operations;
-    let result = operations.begin_maintenance(&caller.0, &host, options.job.as_deref(), &accept, options.wait).await;
-    shown_to(&state, &caller, result)
+    Ok(Json(operations.begin_maintenance(&caller.0, &host, options.job.as_deref(), &accept, options.wait).await?))
 }
 
 /// End the maintenance of a host
@@ -68,24 +66,5 @@ pub async fn end_host_maintenance(
     Params(options): Params<EndOptions>,
 ) -> Result<Json<HostLock>, ApiProblem> {
     let operations = &state.console.operations;
-    shown_to(
-        &state,
-        &caller,
-        operations.end_maintenance(&caller.0, &host, options.job.as_deref(), options.rebooted).await,
-    )
-}
-
-/// Warnings and refusals name the Patroni clusters on the host.
-fn shown_to(
-    state: &AppState,
-    caller: &Caller,
-    result: Result<HostLock, CoreError>,
-) -> Result<Json<HostLock>, ApiProblem> {
-    let (names, mut result) = (state.console.clusters.hidden_patroni_names(&caller.0.rights), result);
-    match &mut result {
-        Ok(lock) => names.hide_all(&mut lock.warnings),
-        Err(CoreError::Problem(problem)) => names.hide_all([&mut problem.title]),
-        Err(_) => {}
-    }
-    Ok(Json(result?))
+    Ok(Json(operations.end_maintenance(&caller.0, &host, options.job.as_deref(), options.rebooted).await?))
 }

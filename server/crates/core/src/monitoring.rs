@@ -149,7 +149,7 @@ impl Monitoring {
         self.all_findings()
             .iter()
             .filter(|status| rights.can_see_object_in(status.cluster.as_ref()))
-            .map(self.shown_to(rights))
+            .map(readers::shown_to(rights))
             .collect()
     }
 
@@ -163,7 +163,7 @@ impl Monitoring {
         urgent.sort_by_key(|status| status.silenced);
         let more = urgent.len().saturating_sub(MAX_FLEET_FINDINGS);
         FleetFindings {
-            findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).map(self.shown_to(rights)).collect(),
+            findings: urgent.into_iter().take(MAX_FLEET_FINDINGS).map(readers::shown_to(rights)).collect(),
             more,
         }
     }
@@ -177,7 +177,7 @@ impl Monitoring {
             .all_findings()
             .iter()
             .filter(|status| status.cluster.as_ref() == Some(&view.id))
-            .map(self.shown_to(&permit.actor().rights))
+            .map(readers::shown_to(&permit.actor().rights))
             .collect())
     }
 
@@ -204,7 +204,7 @@ impl Monitoring {
             }
             alert.silence = alert.silenced_by(&silences).map(|silence| silence.id.clone());
             alert.finding =
-                self.finding_shown_to(&permit.actor().rights, alert.cluster.as_ref(), alert.finding.clone());
+                readers::finding_shown_to(&permit.actor().rights, alert.cluster.as_ref(), alert.finding.clone());
         }
         Ok(alerts)
     }

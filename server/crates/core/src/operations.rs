@@ -33,20 +33,22 @@ use authorize::cluster_in_params;
 use quorate_domain::operations::acceptance::{ACCEPT, Acceptance};
 use quorate_operations::engine::remaining_runbook;
 use quorate_operations::{Engine, Planner};
-pub(crate) use redaction::redact;
+use redaction::{Redaction, redact_stored_plan};
 pub(crate) use start::{AuthorizedStart, StartedBy, run_detached};
 use std::sync::{Arc, OnceLock};
 
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
+use crate::live::SerializedMessage;
 use crate::permit::{ActionMarker, Permit, RunPermit, act, scope_of};
+use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::keys::PlanDifferences;
-use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::operations::plan::{OperationClass, PlanRequest, PlanView};
 use quorate_domain::operations::{
     OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
 };
-use quorate_domain::{ClusterId, OperationId, Problem};
+use quorate_domain::{ClusterId, OperationId, Problem, Rights};
 use quorate_operations::{OperationError, Plan, PlanError};
 use quorate_store::OperationRow;
 
@@ -130,12 +132,7 @@ impl Operations {
         let plan = waits.observe(Box::pin(self.make_plan(permit, &request.kind, request.params))).await?;
         let view = self.plan_view(&plan).await?;
         self.shown_plans.add(permit.actor(), &view);
-        Ok(self.plan_shown_to(permit.actor(), view))
-    }
-
-    pub(crate) fn plan_shown_to(&self, actor: &Actor, mut plan: PlanView) -> PlanView {
-        self.clusters.hidden_patroni_names(&actor.rights).hide_in_plan(&mut plan);
-        plan
+        Ok(plan_shown_to(permit.actor(), view))
     }
 
     /// Compares the source of a copy or an import with its target, as far as the caller may read them.
@@ -215,8 +212,9 @@ impl Operations {
             }
             cluster => self.store.operation_summaries(limit, before, cluster, &visibility).await?,
         };
-        let reasons = summaries.iter_mut().map(|summary| &mut summary.reason);
-        self.clusters.hidden_patroni_names(&permit.actor().rights).hide_all(reasons);
+        for summary in &mut summaries {
+            summary.reason = Redaction::of(&permit.actor().rights, summary).text(&summary.reason);
+        }
         Ok(summaries)
     }
 
@@ -230,14 +228,13 @@ impl Operations {
         let row = self.load_permitted_operation(permit, id).await?;
         let mut plan: PlanView = parse_stored_plan(&row.view_json)?;
         let with_log = self.store.operation_with_log(id).await?;
-        let (summary, log) = with_log.ok_or_else(|| CoreError::not_found("operation", id))?;
+        let (mut summary, mut log) = with_log.ok_or_else(|| CoreError::not_found("operation", id))?;
         // Read the output after the state, so that a finished operation has all its output.
-        let output = self.store.output(id, 0, MAX_OUTPUT_LINES).await?;
+        let output = self.output_shown_to(&permit.actor().rights, &row, 0).await?;
         let (class, recheck_passed) = (row.class, summary.recheck_passed);
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
         // Show only the remaining steps in the runbook. Repeating completed steps by hand would stop running members.
         plan.runbook = remaining_runbook(&row, &progress, &plan.runbook);
-        redact(&permit.actor().rights, &mut plan);
         let skippable: Vec<bool> = plan.steps.iter().map(|s| s.skippable).collect();
         let choices = available_actions(&progress, &skippable, plan.point_of_no_return)
             .into_iter()
@@ -255,11 +252,13 @@ impl Operations {
             }
             _ => false,
         };
+
+        redact_stored_plan(&permit.actor().rights, row.cluster.as_ref(), &mut plan);
+        let redaction = Redaction::of(&permit.actor().rights, &summary);
+        summary.reason = redaction.text(&summary.reason);
+        log.iter_mut().for_each(|entry| redaction.hide_in_entry(entry));
         let steps = progress.steps;
-        let mut detail =
-            OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval, cleaned_up };
-        self.clusters.hidden_patroni_names(&permit.actor().rights).hide_in_operation(&mut detail);
-        Ok(detail)
+        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval, cleaned_up })
     }
 
     /// Returns the output lines after a sequence number.
@@ -269,10 +268,45 @@ impl Operations {
         id: &OperationId,
         after: i64,
     ) -> Result<Vec<OutputLine>, CoreError> {
-        self.load_permitted_operation(permit, id).await?;
-        let mut lines = self.store.output(id, after, MAX_OUTPUT_LINES).await?;
-        self.clusters.hidden_patroni_names(&permit.actor().rights).hide_in_output(&mut lines);
-        Ok(lines)
+        let row = self.load_permitted_operation(permit, id).await?;
+        self.output_shown_to(&permit.actor().rights, &row, after).await
+    }
+
+    async fn output_shown_to(
+        &self,
+        rights: &Rights,
+        row: &OperationRow,
+        after: i64,
+    ) -> Result<Vec<OutputLine>, CoreError> {
+        if Redaction::new(rights, &row.kind, row.cluster.as_ref()).hides_text() {
+            return Ok(Vec::new());
+        }
+        Ok(self.store.output(&row.id, after, MAX_OUTPUT_LINES).await?)
+    }
+
+    /// A live message without the text that key rules hide. `None` if nothing of it remains.
+    pub async fn message_shown_to(
+        &self,
+        rights: &Rights,
+        serialized: Arc<SerializedMessage>,
+    ) -> Option<Arc<SerializedMessage>> {
+        match serialized.message() {
+            _ if !rights.has_key_rules() => {}
+            LiveMessage::Operation { summary, steps, entry } => {
+                let (redaction, mut entry) = (Redaction::of(rights, summary), entry.clone());
+                entry.iter_mut().for_each(|entry| redaction.hide_in_entry(entry));
+                let summary = OperationSummary { reason: redaction.text(&summary.reason), ..summary.clone() };
+                return Some(SerializedMessage::new(LiveMessage::Operation { summary, steps: steps.clone(), entry }));
+            }
+            LiveMessage::Output { operation, .. } => {
+                let summary = self.operation_summary(operation).await.ok()?;
+                if Redaction::of(rights, &summary).hides_text() {
+                    return None;
+                }
+            }
+            _ => {}
+        }
+        Some(serialized)
     }
 
     /// Applies a user's action to an operation: continue, retry, skip, roll back, cancel or finish manually. It is
@@ -356,13 +390,13 @@ impl Operations {
             self.refuse_before_required_reboot(id).await?;
         }
         let object = match choice {
-            OperationAction::Proceed => self.check_tls_clients(&row, accept).await?,
+            OperationAction::Proceed => self.check_tls_clients(&actor.rights, &row, accept).await?,
             _ => row.title.clone(),
         };
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
         self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &object)).await?;
         let mut summary = self.operation_summary(id).await?;
-        self.clusters.hidden_patroni_names(&actor.rights).hide(&mut summary.reason);
+        summary.reason = Redaction::of(&actor.rights, &summary).text(&summary.reason);
         Ok(summary)
     }
 
@@ -410,6 +444,20 @@ impl Operations {
     pub(crate) async fn operation_summary(&self, id: &OperationId) -> Result<OperationSummary, CoreError> {
         self.store.operation_summary(id).await?.ok_or_else(|| CoreError::not_found("operation", id))
     }
+}
+
+/// The redaction of a plan that `actor` has just made.
+fn own_plan_redaction(actor: &Actor, plan: &PlanView) -> Redaction {
+    match plan.class {
+        // Only an admin of all its clusters can make such a plan, and key rules never restrict an admin.
+        OperationClass::Dangerous => Redaction::None,
+        OperationClass::Guarded => Redaction::new(&actor.rights, &plan.kind, cluster_in_params(&plan.params).as_ref()),
+    }
+}
+
+fn plan_shown_to(actor: &Actor, mut plan: PlanView) -> PlanView {
+    own_plan_redaction(actor, &plan).hide_in_plan(&mut plan);
+    plan
 }
 
 fn parse_kind(name: &str) -> Result<OperationKind, Problem> {

@@ -13,12 +13,11 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::protection::is_comparable;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::expected::{Expected, Observed, OwnDeletion, has_comparable_data};
-use quorate_domain::clusters::patroni::hidden::HiddenNames;
 use quorate_domain::clusters::patroni::placement::resembles_host;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniNode};
 use quorate_domain::keys::{Key, Private};
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
-use quorate_domain::{ClusterId, HostId, Problem, Rights, SnapshotId, Timestamp};
+use quorate_domain::{ClusterId, HostId, Problem, SnapshotId, Timestamp};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -161,23 +160,6 @@ impl Clusters {
             let read_at = if is_current { self.now() } else { known.read_at };
             Some(Private::new(Some(id.clone()), KnownPatroni { read_at, ..known }))
         })
-    }
-
-    /// The names of Patroni's scopes and nodes that key rules hide. An operation on a host can concern any cluster.
-    pub fn hidden_patroni_names(&self, rights: &Rights) -> HiddenNames {
-        if !rights.has_key_rules() {
-            return HiddenNames::default();
-        }
-
-        let (mut all, mut visible, mut public) = (Vec::new(), Vec::new(), Vec::new());
-        let ids: Vec<ClusterId> = self.trackers().keys().cloned().collect();
-        for id in ids {
-            let (Some(known), Ok(view)) = (self.known_patroni(&id), self.latest_view(&id)) else { continue };
-            visible.extend(known.clone().shown_to(rights).clusters);
-            all.extend(known.for_console().clusters);
-            public.extend(view.members.iter().map(|member| member.name.clone()).chain([view.name.clone()]));
-        }
-        HiddenNames::new(&all, &visible, public)
     }
 
     /// An operation can end between two polls without a trace in the view.

@@ -16,7 +16,7 @@ pub(crate) use expiry::void_open_requests;
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::{CoreError, chain};
-use crate::operations::{AuthorizedStart, Operations, StartedBy, redact};
+use crate::operations::{AuthorizedStart, Operations, StartedBy, plan_shown_to, redact_stored_plan};
 use crate::permit::{Permit, RunPermit, act};
 use eligibility::UserAccess;
 use quorate_domain::clusters::live::LiveMessage;
@@ -76,9 +76,8 @@ impl Operations {
         let request = row.request.as_of(self.clock.now());
         let mut plan: Option<PlanView> = if row.view.is_empty() { None } else { Some(parse_stored_json(&row.view)?) };
         if let Some(plan) = &mut plan {
-            redact(&permit.actor().rights, plan);
+            redact_stored_plan(&permit.actor().rights, Some(&request.cluster), plan);
         }
-        let plan = plan.map(|plan| self.plan_shown_to(permit.actor(), plan));
         let decisions = available_decisions(permit.actor(), &request, is_in_reach, can_approve);
         Ok(ApprovalDetail { request, plan, decisions })
     }
@@ -90,7 +89,7 @@ impl Operations {
             return Err(CoreError::conflict("This request is to disable the two-person rule, so it has no plan"));
         }
         let plan = self.make_plan(permit, &row.request.kind, parse_stored_json(&row.params)?).await?;
-        let view = self.plan_shown_to(permit.actor(), self.plan_view(&plan).await?);
+        let view = plan_shown_to(permit.actor(), self.plan_view(&plan).await?);
         Ok(ApprovalCheck { same: matches_reviewed_plan(&plan, &row)?, plan: view })
     }
 
@@ -135,7 +134,7 @@ impl Operations {
             ensure_open(&self.approval_row(actor, id).await?.request)?;
         }
         let Some(superseded) = start_check? else {
-            let plan = Box::new(self.plan_shown_to(actor, self.plan_view(&plan).await?));
+            let plan = Box::new(plan_shown_to(actor, self.plan_view(&plan).await?));
             return Ok(ApprovalOutcome::PlanChanged { plan });
         };
         // Check the requester again: planning can take seconds, and rights or tokens may have been revoked since.

@@ -4,7 +4,7 @@
 mod boot;
 mod database_host;
 
-use super::{AuthorizedStart, Operations, StartedBy};
+use super::{AuthorizedStart, Operations, Redaction, StartedBy};
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
@@ -12,7 +12,7 @@ use crate::permit::{RunPermit, scope_of};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::host_maintenance::{HostLock, LockOwner, RebootRisk};
 use quorate_domain::operations::plan::{Check, CheckKind, OperationClass, Verdict};
-use quorate_domain::operations::{OperationAction, OperationState, OperationSummary};
+use quorate_domain::operations::{OperationAction, OperationKind, OperationState, OperationSummary};
 use quorate_domain::{Action, ClusterId, OperationId, Problem, ProblemKind, Scope};
 use quorate_operations::kinds::maintain_host::prepare_again;
 use quorate_operations::{Plan, is_host_of};
@@ -144,7 +144,8 @@ impl Operations {
         let lock = self.settled(&call, &lock.id).await?;
         match lock.state {
             OperationState::Stuck => {
-                Err(CoreError::conflict(format!("{} is not ready, and stays locked: {}", call.host.name, lock.reason)))
+                let reason = call.redaction().text(&lock.reason);
+                Err(CoreError::conflict(format!("{} is not ready, and stays locked: {reason}", call.host.name)))
             }
             OperationState::Waiting => Err(repeat("The maintenance has not ended yet")),
             _ => Ok(call.result(Some(lock.id), &[])),
@@ -197,14 +198,17 @@ impl Operations {
         let params = json!({"cluster": cluster, "host": call.host.id, "accept": call.accept});
         let plan = self.plan_lock(call, params).await?;
         if !plan.can_start() {
-            return refusal(&call.host, &plan.checks);
+            return refusal(&call.host, &call.visible_checks(&plan.checks));
         }
         let Some(lock) = operations.pop() else { return self.take_lock(call, &plan).await };
 
         self.audit.record(call.audit("host.begin_maintenance").detail(&format!("{}, checked again", lock.id))).await?;
         Ok(match prepare_again(self.engine()?.planner(), lock.id.clone(), &plan).await {
             Ok(()) => Attempt::Ready(call.result(Some(lock.id), &plan.checks)),
-            Err(error) => Attempt::Blocked(format!("Cannot prepare the host: {error}"), REPLAN_DELAY),
+            Err(error) => {
+                let reason = call.redaction().text(&error.to_string());
+                Attempt::Blocked(format!("Cannot prepare the host: {reason}"), REPLAN_DELAY)
+            }
         })
     }
 
@@ -246,7 +250,8 @@ impl Operations {
         if lock.state == OperationState::Stuck && lock.steps_done == 0 {
             self.release(call, &lock, OperationAction::Undo).await?;
         }
-        Ok(Attempt::Blocked(format!("{} may not go down. {}", call.host.name, lock.reason), REPLAN_DELAY))
+        let reason = call.redaction().text(&lock.reason);
+        Ok(Attempt::Blocked(format!("{} may not go down. {reason}", call.host.name), REPLAN_DELAY))
     }
 
     async fn release(
@@ -311,8 +316,20 @@ impl Call<'_> {
         AuditDraft::by(self.permit.actor(), action, &self.host.name)
     }
 
+    fn redaction(&self) -> Redaction {
+        Redaction::new(&self.permit.actor().rights, OperationKind::MaintainHost.name(), self.host.cluster.as_ref())
+    }
+
+    fn visible_checks(&self, checks: &[Check]) -> Vec<Check> {
+        checks.iter().map(|check| self.redaction().check(check)).collect()
+    }
+
     fn result(&self, operation: Option<OperationId>, checks: &[Check]) -> HostLock {
-        HostLock { host: self.host.id.clone(), operation, warnings: messages(checks, Verdict::Warn) }
+        HostLock {
+            host: self.host.id.clone(),
+            operation,
+            warnings: messages(&self.visible_checks(checks), Verdict::Warn),
+        }
     }
 }
 

@@ -56,10 +56,12 @@ impl Operations {
         let Some(superseded) = self.check_start_conditions(&plan, is_reviewed, &actor.user).await? else {
             let unknown = || vec!["No recent plan has this digest, so the difference is unknown.".to_owned()];
             let mut changes = reviewed.map_or_else(unknown, |reviewed| plan.changes_since(&reviewed));
-            self.clusters.hidden_patroni_names(&actor.rights).hide_all(&mut changes);
             let plan = self.plan_view(&plan).await?;
+            let redaction = super::own_plan_redaction(actor, &plan);
+            changes = changes.iter().map(|change| redaction.text(change)).collect();
+            changes.dedup();
             self.shown_plans.add(actor, &plan);
-            let plan = Box::new(self.plan_shown_to(actor, plan));
+            let plan = Box::new(super::plan_shown_to(actor, plan));
             return Ok(StartOutcome::PlanChanged { plan, changes });
         };
         if self.needs_approval(&plan).await? {

@@ -8,7 +8,7 @@ use quorate_domain::keys::Private;
 use quorate_domain::operations::acceptance::{ACCEPT, PLAIN_HTTP_CLIENTS};
 use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::{OperationKind, OperationState};
-use quorate_domain::{OperationId, Problem, ProblemKind};
+use quorate_domain::{OperationId, Problem, ProblemKind, Rights};
 use quorate_store::OperationRow;
 
 #[quorate_macros::boxed_futures]
@@ -19,18 +19,16 @@ impl Operations {
         permit: &Permit<act::ControlOperations>,
         id: &OperationId,
     ) -> Result<ClientSurvey, CoreError> {
-        let (row, rights) = (self.load_permitted_operation(permit, id).await?, &permit.actor().rights);
+        self.load_permitted_operation(permit, id).await?;
         let is_not_waiting = || CoreError::conflict(format!("Operation {id} does not wait to close plain HTTP"));
-        let mut survey = self.survey_tls_clients(id).await?.ok_or_else(is_not_waiting)?;
-        self.clusters.hidden_patroni_names(rights).hide_in_clients(&mut survey);
-        survey.patroni = Private::new(row.cluster, survey.patroni).shown_to(rights);
-        Ok(survey)
+        self.survey_tls_clients(&permit.actor().rights, id).await?.ok_or_else(is_not_waiting)
     }
 
     /// Refuses a confirmation that would cut off a client, unless `accept` names that check. Returns the object of the
     /// audit record.
     pub(super) async fn check_tls_clients(
         &self,
+        rights: &Rights,
         row: &OperationRow,
         accept: Option<&str>,
     ) -> Result<String, CoreError> {
@@ -42,19 +40,20 @@ impl Operations {
             return Ok(format!("{} (accepted: {name})", row.title));
         }
 
-        let failure = self.survey_tls_clients(&row.id).await?.and_then(|survey| survey.check());
+        let failure = self.survey_tls_clients(rights, &row.id).await?.and_then(|survey| survey.check());
         let Some(check) = failure else { return Ok(row.title.clone()) };
         let problem = Problem { kind: ProblemKind::Conflict, ..Problem::field(ACCEPT, check.message) };
         Err(problem.with_detail(format!("{}.", check.advice)).into())
     }
 
-    async fn survey_tls_clients(&self, id: &OperationId) -> Result<Option<ClientSurvey>, CoreError> {
+    async fn survey_tls_clients(&self, rights: &Rights, id: &OperationId) -> Result<Option<ClientSurvey>, CoreError> {
         let summary = self.operation_summary(id).await?;
         let waits = summary.state == OperationState::Waiting && summary.kind == OperationKind::EnableTls.name();
         let Some(cluster) = summary.cluster.as_ref().filter(|_| waits) else { return Ok(None) };
 
         let leases = self.clusters.expected(cluster, |record| record.patroni_leases.clone());
         let planner = self.engine()?.planner();
-        Ok(Some(planner.tls_clients(cluster, &leases, summary.started_at, self.clock.now()).await?))
+        let survey = planner.tls_clients(cluster, &leases, summary.started_at, self.clock.now()).await?;
+        Ok(Some(Private::new(Some(cluster.clone()), survey).shown_to(rights)))
     }
 }

@@ -4,7 +4,6 @@
 //! Settings" in Patroni's documentation), unless `failsafe_mode` is on and it reaches all replicas ("DCS Failsafe
 //! Mode").
 
-pub mod hidden;
 pub mod leases;
 pub mod placement;
 pub mod reboot;

@@ -10,8 +10,9 @@ use crate::Timestamp;
 use crate::clusters::patroni::leases::NodeLeases;
 use crate::clusters::patroni::{PatroniCluster, PatroniNode, PatroniScope};
 use crate::etcd::auth::EtcdAuth;
-use crate::keys::Key;
+use crate::keys::{Key, NamesKeys};
 use crate::plural::pluralize;
+use crate::redaction::HIDDEN;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,6 +102,18 @@ impl ClientSurvey {
         let names = list_names(self.clients.iter().filter(|client| client.status == ClientStatus::NotMoved))?;
         let message = format!("These clients still use plain HTTP, and would lose access: {names}");
         Some(PLAIN_HTTP_CLIENTS.failure("", message, "Switch them to HTTPS and restart them first"))
+    }
+}
+
+impl NamesKeys for ClientSurvey {
+    fn hide_names(&mut self, is_visible: &dyn Fn(&Key) -> bool) {
+        let hidden = self.patroni.extract_if(.., |cluster| !is_visible(&Key::raw(&cluster.scope.prefix())));
+        let nodes: BTreeSet<String> = hidden.flat_map(|cluster| cluster.nodes).map(|node| node.name).collect();
+        for client in &mut self.clients {
+            if client.patroni_node.as_ref().is_some_and(|node| nodes.contains(node)) {
+                (client.name, client.patroni_node) = (format!("Patroni node {HIDDEN}"), Some(HIDDEN.into()));
+            }
+        }
     }
 }
 

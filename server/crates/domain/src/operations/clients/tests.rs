@@ -110,3 +110,16 @@ fn unidentified_connection_from_a_patroni_host_is_not_attributed_to_patroni_alon
         assert_eq!(name(&connections), "Patroni node pg1 of pg");
     }
 }
+
+#[test]
+fn nodes_of_a_hidden_patroni_cluster_stay_in_the_survey_without_their_names() {
+    let clients = with_patroni(&from("10.0.0.9", &[Plain]), 1);
+    let mut survey = ClientSurvey { clients, gaps: Vec::new(), patroni: patroni(1).into(), checked_at: STARTED_AT };
+    let original = survey.clone();
+    survey.hide_names(&|_| true);
+    assert_eq!(survey, original);
+
+    survey.hide_names(&|_| false);
+    assert_eq!(statuses(&survey.clients), [("10.0.0.9", NotMoved), ("Patroni node <hidden>", Unknown)]);
+    assert!(!format!("{survey:?}").contains("pg1"), "{survey:?}");
+}
