@@ -1,5 +1,5 @@
 //! An admin does everything that takes a key to a hidden folder. A user with one key rule then calls every reading route
-//! of the API and every call of the pages, and no response may have the folder's name.
+//! of the API, every download, page and call of the pages, and no response may have the folder's name.
 //!
 //! The routes come from the OpenAPI document and from the declarations of the calls. The test fails if a route that takes
 //! a key, an operation kind that changes keys, or an action that can name a key was not used on the folder.
@@ -26,6 +26,18 @@ const HIDDEN_PATRONI: &str = "/service/payroll/";
 const OWN_KEY: &str = "/app/mode";
 const MINUTE: i64 = 60_000;
 
+const DOWNLOADS: [&str; 9] = [
+    "/transfers/audit",
+    "/transfers/clusters/{id}/journals",
+    "/transfers/clusters/{id}/support-bundle",
+    "/transfers/clusters/{id}/value?key=/app/mode&reveal=true",
+    "/transfers/clusters/{id}/export?prefix=/app/&reveal=true",
+    "/transfers/clusters/{id}/keys/files/{file}?reveal=true",
+    "/transfers/recovery-sheet",
+    "/transfers/report",
+    "/transfers/snapshots/{id}",
+];
+
 struct Route {
     id: String,
     method: Method,
@@ -49,12 +61,25 @@ type Responses = BTreeMap<String, String>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_response_to_a_user_with_a_key_rule_has_the_name_of_a_hidden_folder() {
+    assert_no_leak(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_no_page_or_released_hold_has_the_name_of_a_hidden_folder() {
+    assert_no_leak(true).await;
+}
+
+async fn assert_no_leak(is_soak: bool) {
     let mut scenario = Scenario::start().await;
     scenario.lose_keys_and_patroni_leader().await;
+    if is_soak {
+        scenario.hold_and_release_snapshot().await;
+    }
+    scenario.defragment_and_delete_patroni_cluster().await;
     scenario.edit_keys().await;
     scenario.change_many_keys().await;
     scenario.configure().await;
-    scenario.assert_everything_was_done().await;
+    scenario.assert_everything_was_done(is_soak).await;
     scenario.store_earlier_and_future_records().await;
 
     let rules = json!([{"prefix": "/app/", "read": true, "write": true, "delete": true}]);
@@ -62,7 +87,13 @@ async fn no_response_to_a_user_with_a_key_rule_has_the_name_of_a_hidden_folder()
     scenario.admin.call_ok(Method::PUT, &path, rules).await;
     let reader = scenario.app.api_as(Role::Operator, true).await;
     let ids = scenario.ids().await;
-    let mut responses = scenario.read_api(&reader, &ids).await;
+    let mut responses = scenario.read_api(&reader, &ids, |_| true).await;
+    responses.extend(scenario.browse(DOWNLOADS, &ids).await);
+    if is_soak {
+        let pages = leptos_axum::generate_route_list(quorate_app::App);
+        responses.extend(scenario.browse(pages.iter().map(|page| page.path()), &ids).await);
+        assert!(responses["/operations/{id}"].contains("your key rules"), "the pages have their data");
+    }
     responses.extend(scenario.call_pages(&ids).await);
 
     let leaks = Vec::from_iter(responses.iter().filter_map(|(route, text)| {
@@ -85,6 +116,9 @@ async fn no_response_to_a_user_with_a_key_rule_has_the_name_of_a_hidden_folder()
         ("get_report", "shop-1"),
         ("get_report", "key rules can hide Patroni clusters"),
         ("make_plan", "Patroni"),
+        ("get_operation", "can make Patroni demote a primary"),
+        ("/transfers/audit", "audit-partial"),
+        ("/transfers/report", "shop-1"),
     ] {
         assert!(responses[route].contains(expected), "{route} lacks {expected}: {}", responses[route]);
     }
@@ -93,9 +127,10 @@ async fn no_response_to_a_user_with_a_key_rule_has_the_name_of_a_hidden_folder()
     }
 
     // The name is still there for an admin, so its absence above means something.
-    let unrestricted = scenario.read_api(&scenario.admin, &ids).await;
     let with_name = "list_audit_events export_audit_events list_cluster_patroni_scopes get_report list_findings \
         list_alerts list_silences metrics get_operation get_approval list_queues list_key_files list_key_undos make_plan";
+    let unrestricted = scenario.read_api(&scenario.admin, &ids, |id| with_name.split(' ').any(|name| name == id)).await;
+    assert!(unrestricted["get_operation"].contains("Patroni cluster payroll-old"));
     let without_name = Vec::from_iter(with_name.split(' ').filter(|route| !unrestricted[*route].contains(HIDDEN)));
     assert_eq!(without_name, [""; 0]);
     assert_eq!(scenario.admin.get("/audit/verify").await["finding"], "whole");
@@ -174,8 +209,7 @@ impl Scenario {
             until(SETTLE_TIMEOUT, "the keys are compared", is_compared).await;
         }
         for prefix in ["/payroll/lost/", "/service/payroll/leader"] {
-            let end = RangeEnd::of_prefix(prefix.as_bytes());
-            self.etcd.client(0).delete_range(prefix.as_bytes(), &end, SETTLE_TIMEOUT).await.unwrap();
+            self.delete_directly(prefix).await;
         }
         until(SETTLE_TIMEOUT, "both losses fire an alert", async || {
             self.pass(MINUTE / 2).await;
@@ -192,6 +226,50 @@ impl Scenario {
         self.call("end_silence", ended["id"].expect_str(), Value::Null).await;
         self.call("create_silence", "", silence).await;
         self.call("accept_loss", "", json!({"code": "keys_deleted"})).await;
+    }
+
+    async fn put_directly(&self, keys: impl IntoIterator<Item = (String, &'static str)>) {
+        let put = |(key, value): (String, &str)| Write::Put {
+            key: key.into(),
+            value: value.to_owned().into(),
+            lease: PutLease::None,
+        };
+        let change = GuardedTxn { guards: Vec::new(), writes: keys.into_iter().map(put).collect() };
+        self.etcd.client(0).guarded_txn(&change, SETTLE_TIMEOUT).await.unwrap();
+    }
+
+    async fn delete_directly(&self, prefix: &str) {
+        let end = RangeEnd::of_prefix(prefix.as_bytes());
+        self.etcd.client(0).delete_range(prefix.as_bytes(), &end, SETTLE_TIMEOUT).await.unwrap();
+    }
+
+    async fn take_snapshot(&mut self) -> String {
+        let id = self.call("take_snapshot", "", json!({})).await["id"].expect_str().to_owned();
+        self.wait_for(&format!("/snapshots/{id}"), "state", "good").await;
+        id
+    }
+
+    async fn hold_and_release_snapshot(&mut self) {
+        self.put_directly((0..60).map(|number| (format!("/payroll/held/{number}"), "1"))).await;
+        let held = self.take_snapshot().await;
+        self.delete_directly("/payroll/held/").await;
+        self.app.clock.advance(MINUTE);
+        self.take_snapshot().await;
+
+        let path = format!("/snapshots/{held}");
+        let is_held = async || self.admin.get(&path).await["hold"].to_string().contains(HIDDEN);
+        until(SETTLE_TIMEOUT, "the last copy of the folder is held", is_held).await;
+        self.call("release_snapshot", &held, Value::Null).await;
+        self.app.clock.advance(MINUTE);
+    }
+
+    /// Afterwards, only the stored plan has the name of this Patroni cluster.
+    async fn defragment_and_delete_patroni_cluster(&mut self) {
+        let prefix = "/service/payroll-old/";
+        let state = [("config", r#"{"retry_timeout":1}"#), ("initialize", "7"), ("leader", "payroll-old-1")];
+        self.put_directly(state.map(|(key, value)| (format!("{prefix}{key}"), value))).await;
+        self.run("defragment", json!({})).await;
+        self.delete_directly(prefix).await;
     }
 
     async fn edit_keys(&mut self) {
@@ -226,8 +304,7 @@ impl Scenario {
         let cluster = self.cluster.clone();
         self.run("copy_keys", json!({"from": cluster, "prefix": "/payroll/a", "to_prefix": "/app/c", "mode": "skip"}))
             .await;
-        let snapshot = self.call("take_snapshot", "", json!({})).await["id"].expect_str().to_owned();
-        self.wait_for(&format!("/snapshots/{snapshot}"), "state", "good").await;
+        let snapshot = self.take_snapshot().await;
         let opened = self.call("open_snapshot", &snapshot, Value::Null).await["id"].expect_str().to_owned();
         self.wait_for(&format!("/opened-snapshots/{opened}"), "phase", "open").await;
         let take = json!({"cluster": cluster, "prefix": "/payroll/moved"});
@@ -299,7 +376,7 @@ impl Scenario {
         }
     }
 
-    async fn assert_everything_was_done(&self) {
+    async fn assert_everything_was_done(&self, is_soak: bool) {
         let changes = self.routes.iter().filter(|route| route.method != Method::GET && self.read_body(route).is_none());
         let with_key = changes.filter(|route| {
             self.takes_key(&json!([route.spec["parameters"], route.spec["requestBody"]]), &mut BTreeSet::new())
@@ -312,10 +389,10 @@ impl Scenario {
             "use these on the folder"
         );
 
-        // A hold needs a schedule's retention, and one denial stands for all. The stored records cover these.
+        // One denial stands for all, and the stored records cover the others.
         let log = self.app.audit_log().await;
         let mut missing = [Content::Key, Content::ClusterKeys].map(Content::actions).concat();
-        missing.retain(|action| action != "snapshot.release" && !action.starts_with("permit."));
+        missing.retain(|action| (is_soak || action != "snapshot.release") && !action.starts_with("permit."));
         missing.retain(|action| !log.iter().any(|record| record.starts_with(&format!("{action}|"))));
         assert_eq!(missing, [""; 0], "do these actions on the folder");
     }
@@ -380,18 +457,20 @@ impl Scenario {
         })
     }
 
-    async fn read_api(&self, api: &Api, ids: &BTreeMap<&str, Vec<String>>) -> Responses {
+    async fn read_api(
+        &self,
+        api: &Api,
+        ids: &BTreeMap<&str, Vec<String>>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Responses {
         let mut responses = Responses::new();
-        for route in &self.routes {
+        for route in self.routes.iter().filter(|route| is_wanted(&route.id)) {
             let body = self.read_body(route);
             if route.method != Method::GET && body.is_none() {
                 continue;
             }
 
-            // The scenario has no hosts, so it lacks some kinds of objects.
-            let segment = route.path.split_once("/{").and_then(|(start, _)| start.rsplit('/').next());
-            let (known, unknown) = (segment.and_then(|segment| ids.get(segment)), vec!["x".to_owned()]);
-            for id in known.unwrap_or(&unknown) {
+            for id in &ids_in(&route.path, ids) {
                 let request = api.request(route.method.clone(), &with_id(&route.path, id)).query(&query_for(route));
                 let text = read(body.iter().fold(request, RequestBuilder::json)).await;
                 assert!(!text.contains("Invalid query parameter"), "give {} its parameters in query_for", route.id);
@@ -400,6 +479,25 @@ impl Scenario {
         }
         let metrics = http_client().get(self.app.url("/metrics")).bearer_auth(&api.token);
         responses.insert("metrics".into(), read(metrics).await);
+        responses
+    }
+
+    /// Gets each route with the restricted user's session, once for each object that it can name.
+    async fn browse<'a>(
+        &self,
+        routes: impl IntoIterator<Item = &'a str>,
+        ids: &BTreeMap<&str, Vec<String>>,
+    ) -> Responses {
+        let (browser, mut responses) = (self.app.logged_in("operator").await, Responses::new());
+        for route in routes {
+            let path = route.replace("/clusters/{id}", &format!("/clusters/{}", self.cluster));
+            let (path, query) = path.split_once('?').unwrap_or((&path, ""));
+            for id in ids_in(path, ids) {
+                let text = read(browser.get(format!("{}?{query}", with_id(path, &id)).trim_end_matches('?'))).await;
+                assert!(!text.contains("Invalid query parameter"), "{route}: {text}");
+                *responses.entry(route.to_owned()).or_default() += &text;
+            }
+        }
         responses
     }
 
@@ -432,6 +530,12 @@ impl Scenario {
         assert!(browser.user_name().await.is_some(), "a call has ended the session");
         responses
     }
+}
+
+/// The values for a path's placeholder. The scenario has no hosts, so it lacks some kinds of objects.
+fn ids_in(path: &str, ids: &BTreeMap<&str, Vec<String>>) -> Vec<String> {
+    let segment = path.split_once("/{").and_then(|(start, _)| start.rsplit('/').next());
+    segment.and_then(|segment| ids.get(segment)).cloned().unwrap_or_else(|| vec!["x".to_owned()])
 }
 
 fn with_id(path: &str, id: &str) -> String {
