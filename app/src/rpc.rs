@@ -34,7 +34,7 @@ pub mod vaults;
 mod wire;
 
 #[cfg(feature = "ssr")]
-pub use wire::{Endpoint, RequestBody};
+pub use wire::{Endpoint, RequestBody, Work};
 pub(crate) use wire::{decode_error, decode_response, network_error};
 #[cfg(not(feature = "ssr"))]
 pub(crate) use wire::{track_input, track_session};

@@ -54,18 +54,17 @@ mod vaults;
 
 use crate::edits::Object;
 use crate::http::admission;
-use crate::http::budget::Work;
 use crate::state::AppState;
 use axum::{Router, middleware, routing};
-use http::Method;
+use quorate_app::rpc::Work;
 use quorate_domain::operations::OperationKind;
 use std::sync::LazyLock;
 use utoipa::openapi::header::Header;
-use utoipa::openapi::path::Operation;
+use utoipa::openapi::path::{Operation, Paths};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, Ref, RefOr, ResponseBuilder};
 use utoipa::{Modify, OpenApi};
-use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
@@ -100,11 +99,38 @@ impl Modify for SharedComponents {
     }
 }
 
-fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
-    let (mut router, mut document) = OpenApiRouter::<AppState>::with_openapi(ApiDoc::openapi())
-        .routes(routes!(plans::make_plan))
-        .routes(routes!(plans::get_plan_differences))
-        .routes(routes!(operations::list_operations, operations::start_operation))
+/// The routes that need other limits than the ordinary ones.
+fn demanding_routes() -> Vec<(Work, UtoipaMethodRouter<AppState>)> {
+    vec![
+        (Work::Plan, routes!(plans::make_plan)),
+        (Work::Plan, routes!(operations::start_operation)),
+        (Work::Plan, routes!(approvals::check_approval)),
+        (Work::Plan, routes!(approvals::approve_request)),
+        (Work::ConsistencyCheck, routes!(consistency::check_cluster_consistency)),
+        (Work::ValueWrite, routes!(keys::edits::put_key)),
+        (Work::ValueMerge, routes!(keys::edits::merge_key_values)),
+        (Work::KeyHistory, routes!(keys::values::get_key_history)),
+        (Work::PageScan, routes!(keys::search::search_keys)),
+        (Work::PageScan, routes!(keys::search::scan_key_sizes)),
+        (Work::PageScan, routes!(keys::files::compare_keys)),
+        (Work::KeyFileScan, routes!(plans::get_plan_differences)),
+        (Work::KeyFileScan, routes!(keys::files::get_key_file_diff)),
+        (Work::KeyFileScan, routes!(keys::files::preview_key_import)),
+        (Work::KeyFileScan, routes!(opened_snapshots::take_keys_of_snapshot)),
+        (Work::KeyFileUpload, routes!(keys::files::upload_key_file)),
+        (Work::SnapshotUpload, routes!(snapshots::upload_snapshot)),
+        (Work::Download, routes!(audit::export_audit_events)),
+        (Work::Download, routes!(clusters::download_support_bundle)),
+        (Work::Download, routes!(keys::files::export_keys)),
+        (Work::Download, routes!(keys::files::get_key_file)),
+        (Work::Download, routes!(keys::values::get_key_value_raw)),
+        (Work::Download, routes!(snapshots::download_snapshot)),
+    ]
+}
+
+fn ordinary_routes() -> (Router<AppState>, utoipa::openapi::OpenApi) {
+    let (mut router, document) = OpenApiRouter::<AppState>::with_openapi(ApiDoc::openapi())
+        .routes(routes!(operations::list_operations))
         .routes(routes!(operations::get_operation))
         .routes(routes!(operations::get_operation_output))
         .routes(routes!(operations::stream_operation_events))
@@ -117,8 +143,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(operations::hand_over_operation))
         .routes(routes!(approvals::list_approvals))
         .routes(routes!(approvals::get_approval))
-        .routes(routes!(approvals::check_approval))
-        .routes(routes!(approvals::approve_request))
         .routes(routes!(approvals::reject_request))
         .routes(routes!(approvals::withdraw_request))
         .routes(routes!(approvals::set_two_person_rule))
@@ -133,7 +157,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(connection::list_cluster_capabilities))
         .routes(routes!(connection::set_cluster_connection))
         .routes(routes!(connection::set_member_host))
-        .routes(routes!(consistency::check_cluster_consistency))
         .routes(routes!(fleet::get_cluster_trend))
         .routes(routes!(history::get_cluster_metrics))
         .routes(routes!(findings::list_findings))
@@ -156,7 +179,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::list_cluster_survivors))
         .routes(routes!(clusters::get_cluster_move))
         .routes(routes!(clusters::list_cluster_journals))
-        .routes(routes!(clusters::download_support_bundle))
         .routes(routes!(clusters::list_cluster_patroni_scopes))
         .routes(routes!(certificates::get_cluster_ca, certificates::import_cluster_ca))
         .routes(routes!(certificates::upload_member_certificate, certificates::delete_member_certificate))
@@ -178,10 +200,9 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(continuous_backup::get_recorded_change))
         .routes(routes!(continuous_backup::list_unattached_logs))
         .routes(routes!(continuous_backup::delete_unattached_log))
-        .routes(routes!(snapshots::list_snapshots, snapshots::upload_snapshot))
+        .routes(routes!(snapshots::list_snapshots))
         .routes(routes!(snapshots::get_snapshot, snapshots::delete_snapshot))
         .routes(routes!(snapshots::get_snapshot_bundle))
-        .routes(routes!(snapshots::download_snapshot))
         .routes(routes!(snapshots::protect_snapshot))
         .routes(routes!(snapshots::release_snapshot))
         .routes(routes!(snapshots::set_snapshot_owner))
@@ -207,8 +228,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(keys::list_keys))
         .routes(routes!(keys::get_key_index))
         .routes(routes!(keys::get_key_settings, keys::set_key_settings))
-        .routes(routes!(keys::search::search_keys))
-        .routes(routes!(keys::search::scan_key_sizes))
         .routes(routes!(keys::search::get_key_usage))
         .routes(routes!(readiness::get_readiness))
         .routes(routes!(auto_reclaim::get_auto_reclaim, auto_reclaim::set_auto_reclaim))
@@ -217,24 +236,17 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
             defrag_schedule::set_defrag_schedule,
             defrag_schedule::delete_defrag_schedule
         ))
-        .routes(routes!(keys::values::get_key_value, keys::edits::put_key, keys::edits::delete_key))
-        .routes(routes!(keys::values::get_key_value_raw))
-        .routes(routes!(keys::values::get_key_history))
+        .routes(routes!(keys::values::get_key_value, keys::edits::delete_key))
         .routes(routes!(keys::values::get_key_diff))
         .routes(routes!(keys::values::get_key_on_every_member))
         .routes(routes!(keys::values::watch_keys))
-        .routes(routes!(keys::edits::merge_key_values))
         .routes(routes!(keys::edits::move_key))
         .routes(routes!(keys::edits::restore_key))
         .routes(routes!(keys::edits::list_key_undos))
         .routes(routes!(keys::edits::undo_key_edit))
-        .routes(routes!(keys::files::export_keys))
-        .routes(routes!(keys::files::compare_keys))
         .routes(routes!(keys::files::compare_key_values))
-        .routes(routes!(keys::files::list_key_files, keys::files::upload_key_file))
-        .routes(routes!(keys::files::get_key_file, keys::files::drop_key_file))
-        .routes(routes!(keys::files::get_key_file_diff))
-        .routes(routes!(keys::files::preview_key_import))
+        .routes(routes!(keys::files::list_key_files))
+        .routes(routes!(keys::files::drop_key_file))
         .routes(routes!(keys::leases::list_leases, keys::leases::grant_lease))
         .routes(routes!(keys::leases::get_lease, keys::leases::revoke_lease))
         .routes(routes!(keys::leases::keep_lease_alive))
@@ -246,7 +258,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(opened_snapshots::open_snapshot))
         .routes(routes!(opened_snapshots::list_opened_snapshots))
         .routes(routes!(opened_snapshots::get_opened_snapshot, opened_snapshots::close_snapshot))
-        .routes(routes!(opened_snapshots::take_keys_of_snapshot))
         .routes(routes!(hosts::list_hosts, hosts::add_hosts))
         .routes(routes!(hosts::get_host, hosts::edit_host, hosts::forget_host))
         .routes(routes!(hosts::set_host_labels))
@@ -286,7 +297,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(tokens::revoke_token))
         .routes(routes!(tokens::confirm_token))
         .routes(routes!(audit::list_audit_events))
-        .routes(routes!(audit::export_audit_events))
         .routes(routes!(audit::verify_audit_trail))
         .routes(routes!(report::get_report))
         .routes(routes!(report::get_daily_check))
@@ -296,16 +306,6 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(discovery::list_prometheus_targets))
         .routes(routes!(serving::get_serving))
         .split_for_parts();
-    for (path, item) in &mut document.paths.paths {
-        for (method, operation) in [(Method::GET, &mut item.get), (Method::POST, &mut item.post)] {
-            if Work::of(&method, path) != Work::Other {
-                operation.iter_mut().for_each(add_busy_response);
-            }
-        }
-        for operation in [&mut item.get, &mut item.put, &mut item.post, &mut item.delete, &mut item.patch] {
-            operation.iter_mut().for_each(add_response_defaults);
-        }
-    }
     for route in Object::ROUTES {
         if document.paths.paths.get(*route).is_some_and(|item| item.get.is_none()) {
             router = router.route(route, routing::get(edits::get_fields));
@@ -346,8 +346,21 @@ fn problem_response(description: &str) -> ResponseBuilder {
     ResponseBuilder::new().description(description).content("application/problem+json", content)
 }
 
+fn operations_in(paths: &mut Paths) -> impl Iterator<Item = &mut Operation> {
+    let items = paths.paths.values_mut();
+    items.flat_map(|item| [&mut item.get, &mut item.put, &mut item.post, &mut item.delete, &mut item.patch]).flatten()
+}
+
 pub fn document() -> serde_json::Value {
-    let mut document = serde_json::json!(router_and_document().1);
+    let mut all = OpenApiRouter::with_openapi(ordinary_routes().1);
+    for (work, mut routes) in demanding_routes() {
+        operations_in(&mut routes.1).filter(|_| work != Work::ConsistencyCheck).for_each(add_busy_response);
+        all = all.routes(routes);
+    }
+    let mut document = all.into_openapi();
+    operations_in(&mut document.paths).for_each(add_response_defaults);
+
+    let mut document = serde_json::json!(document);
     edits_document::describe(&mut document);
     for_generators::refine(&mut document);
     document
@@ -357,13 +370,17 @@ pub fn document() -> serde_json::Value {
 pub fn router(state: &AppState) -> Router<AppState> {
     static DOCUMENT: LazyLock<String> = LazyLock::new(|| document().to_string());
 
-    router_and_document()
-        .0
-        .route_layer(middleware::from_fn_with_state(state.clone(), edits::guard))
-        .route_layer(middleware::from_fn_with_state(state.budget.clone(), admission::admit))
-        .route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token))
-        .route(
-            OPENAPI_PATH,
-            routing::get(async || ([(http::header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str())),
-        )
+    let with_limits = |work: Work, routes: Router<AppState>| {
+        routes
+            .route_layer(middleware::from_fn_with_state(state.clone(), edits::guard))
+            .route_layer(admission::layer(&state.budget, work))
+    };
+    let mut router = with_limits(Work::Ordinary, ordinary_routes().0);
+    for (work, routes) in demanding_routes() {
+        router = router.merge(with_limits(work, OpenApiRouter::new().routes(routes).into()));
+    }
+    router.route_layer(middleware::from_fn_with_state(state.clone(), caller::require_token)).route(
+        OPENAPI_PATH,
+        routing::get(async || ([(http::header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str())),
+    )
 }

@@ -9,6 +9,7 @@ pub(crate) mod connections;
 pub mod csrf;
 pub(crate) mod download;
 pub mod headers;
+mod limits;
 mod lists;
 pub mod peer;
 pub mod public_url;

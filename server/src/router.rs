@@ -6,35 +6,14 @@
 use crate::http::{admission, csrf, headers, peer};
 use crate::state::AppState;
 use crate::{api, assets, events, health, manual, pages, session, sign_on, transfers};
-use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Router, routing};
-use http::{Method, StatusCode, header};
-use http_body_util::{BodyExt, Limited};
+use http::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_domain::keys::MAX_FILE_BYTES;
+use quorate_app::rpc::Work;
 use quorate_domain::{Problem, ProblemKind};
-use std::time::Duration;
-
-/// The body limit of all requests except value writes, merges and file uploads.
-const MAX_BODY_BYTES: usize = 1 << 20;
-/// The body limit for writing a value. etcd recommends a `--max-request-bytes` of at most 10 MiB, which is 13.4 MiB in
-/// base64. Within this limit, etcd decides whether a value is too large.
-const MAX_VALUE_BODY_BYTES: usize = 16 << 20;
-/// The body limit of a merge: three escaped texts of `MAX_MERGE_BYTES` bytes.
-const MAX_MERGE_BODY_BYTES: usize = 12 << 20;
-/// The body limit for uploading a key export. It exceeds the file size limit, so that the file parser can report the
-/// specific error.
-const MAX_FILE_BODY_BYTES: usize = MAX_FILE_BYTES as usize + (1 << 20);
-/// The largest rejected body that is still read to its end, because a client reads the response only after it has
-/// finished sending.
-const MAX_DRAIN_BYTES: usize = 2 * MAX_VALUE_BODY_BYTES;
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for pages, server functions and API calls. It must be long enough for bulk host checks, the slowest
-/// requests. Uploads and consistency checks are exempt, because their time depends on the size of the data.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The server functions that need no session.
 const PUBLIC_RPC: [&str; 6] = [
@@ -57,12 +36,11 @@ const ENROL_PAGE: &str = "/login/enrol";
 pub fn build(state: &AppState) -> Router {
     let https = state.peer_policy.public_url.is_https();
     let browser_routes = pages::router(state)
-        .merge(crate::rpc::router(state))
-        .merge(transfers::router(state))
         .merge(sign_on::router(state))
         .merge(manual::router())
-        .layer(middleware::from_fn_with_state(state.budget.clone(), admission::admit))
-        .layer(middleware::from_fn(enforce_timeout))
+        .layer(admission::layer(&state.budget, Work::Ordinary))
+        .merge(crate::rpc::router(state))
+        .merge(transfers::router(state))
         .merge(Router::new().route("/events", routing::get(events::browser_tab_stream)).with_state(state.clone()))
         .layer(middleware::from_fn_with_state(state.clone(), require_login))
         .layer(middleware::from_fn_with_state(state.clone(), session::load))
@@ -74,69 +52,17 @@ pub fn build(state: &AppState) -> Router {
         .route("/healthz", routing::get(health::healthz))
         .route("/readyz", routing::get(health::readyz))
         .route("/metrics", routing::get(health::metrics))
-        .merge(api::router(state).layer(middleware::from_fn(enforce_timeout)))
+        .merge(api::router(state))
         .with_state(state.clone());
     Router::new()
         .merge(cookieless_routes)
         .route("/api/{*rest}", routing::any(api_not_found))
         .fallback_service(browser_routes)
-        .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn(limit_body))
         .layer(middleware::from_fn(convert_api_rejections))
         .layer(middleware::from_fn_with_state(state.peer_policy.clone(), peer::check))
         .layer(middleware::from_fn_with_state(https, headers::add))
         .layer(middleware::from_fn(crate::metrics::count_request))
         .layer(middleware::from_fn(log_request))
-}
-
-fn is_value_write_path(path: &str) -> bool {
-    path == "/rpc/put_key" || (path.starts_with("/api/v1/clusters/") && path.ends_with("/keys/value"))
-}
-
-fn is_value_merge_path(path: &str) -> bool {
-    ["/rpc/merge_values", "/rpc/diff_texts"].contains(&path)
-        || (path.starts_with("/api/v1/clusters/") && path.ends_with("/keys/merge"))
-}
-
-fn body_limit(path: &str) -> usize {
-    match path {
-        path if is_value_merge_path(path) => MAX_MERGE_BODY_BYTES,
-        path if is_value_write_path(path) => MAX_VALUE_BODY_BYTES,
-        path if transfers::files::is_key_file_upload(path) => MAX_FILE_BODY_BYTES,
-        // Snapshot uploads are limited by the backup storage's size limit and free space instead.
-        path if transfers::snapshots::is_snapshot_upload(path) => usize::MAX,
-        _ => MAX_BODY_BYTES,
-    }
-}
-
-async fn enforce_timeout(request: Request, next: Next) -> Response {
-    let path = request.uri().path();
-    let is_consistency_check = path == "/rpc/consistency_check"
-        || (path.starts_with("/api/v1/clusters/") && path.ends_with("/consistency-check"));
-    if transfers::is_upload(path) || is_consistency_check {
-        return next.run(request).await;
-    }
-    let result = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await;
-    result.unwrap_or_else(|_| StatusCode::GATEWAY_TIMEOUT.into_response())
-}
-
-/// Reads and discards the rest of a body.
-async fn drain(mut body: Body) {
-    while let Some(Ok(_)) = body.frame().await {}
-}
-
-/// Rejects a request whose `Content-Length` exceeds the limit, and aborts a body that exceeds the limit while it is
-/// read.
-async fn limit_body(request: Request, next: Next) -> Response {
-    let limit = body_limit(request.uri().path());
-    let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    if let Some(length) = length.filter(|length: &usize| *length > limit) {
-        if length <= MAX_DRAIN_BYTES {
-            let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain(request.into_body())).await;
-        }
-        return StatusCode::PAYLOAD_TOO_LARGE.into_response();
-    }
-    next.run(request.map(|body| Body::new(Limited::new(body, limit)))).await
 }
 
 async fn convert_api_rejections(request: Request, next: Next) -> Response {

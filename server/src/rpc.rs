@@ -34,6 +34,7 @@ mod vaults;
 
 pub(crate) use context::RequestContext;
 
+use crate::http::admission;
 use crate::state::AppState;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -49,8 +50,8 @@ use quorate_domain::Problem;
 pub(crate) fn router(state: &AppState) -> Router {
     let mut router = Router::new();
     for endpoint in endpoints() {
-        router =
-            router.route(endpoint.path, routing::post(move |state, parts, body| serve(endpoint, state, parts, body)));
+        let route = routing::post(move |state, parts, body| serve(endpoint, state, parts, body));
+        router = router.route(endpoint.path, route.layer(admission::layer(&state.budget, endpoint.work)));
     }
     router.with_state(state.clone())
 }

@@ -11,12 +11,14 @@ pub mod support_bundle;
 
 use crate::api::caller::Id;
 use crate::api::problem::ApiProblem;
+use crate::http::admission;
 use crate::session::SessionActor;
 use crate::state::AppState;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router, routing};
 use http::{StatusCode, header};
+use quorate_app::rpc::Work;
 use quorate_core::permit::act;
 use quorate_domain::clusters::journal::{JournalLine, MemberJournal};
 use quorate_domain::{ClusterId, Scope};
@@ -26,18 +28,20 @@ const MAX_JOURNAL_LINES: u32 = 5000;
 
 /// The router for all of `/transfers`.
 pub fn router(state: &AppState) -> Router {
+    let limits = |work| admission::layer(&state.budget, work);
     Router::new()
         .route("/transfers/audit", routing::get(audit::export).head(admitted))
         .route("/transfers/clusters/{id}/journals", routing::get(journals).head(admitted))
         .route("/transfers/clusters/{id}/support-bundle", routing::get(support_bundle::download).head(admitted))
         .route("/transfers/clusters/{id}/value", routing::get(keys::value).head(admitted))
         .route("/transfers/clusters/{id}/export", routing::get(files::export))
-        .route("/transfers/clusters/{id}/keys/files", routing::post(files::upload))
         .route("/transfers/clusters/{id}/keys/files/{file}", routing::get(files::download).head(admitted))
-        .route("/transfers/recovery-sheet", routing::get(recovery_sheet).head(admitted))
         .route("/transfers/report", routing::get(report::download).head(admitted))
-        .route("/transfers/snapshots", routing::post(snapshots::upload))
         .route("/transfers/snapshots/{id}", routing::get(snapshots::download))
+        .route_layer(limits(Work::Download))
+        .route("/transfers/clusters/{id}/keys/files", routing::post(files::upload).layer(limits(Work::KeyFileUpload)))
+        .route("/transfers/snapshots", routing::post(snapshots::upload).layer(limits(Work::SnapshotUpload)))
+        .route("/transfers/recovery-sheet", routing::get(recovery_sheet).head(admitted).layer(limits(Work::Ordinary)))
         .with_state(state.clone())
 }
 
@@ -45,11 +49,6 @@ pub fn router(state: &AppState) -> Router {
 /// which produces the file and audits a download. Key exports and snapshots have their own checks for `HEAD`.
 async fn admitted() -> StatusCode {
     StatusCode::OK
-}
-
-/// Whether a path is an upload endpoint, which is exempt from the request timeout.
-pub fn is_upload(path: &str) -> bool {
-    files::is_key_file_upload(path) || snapshots::is_snapshot_upload(path)
 }
 
 async fn recovery_sheet(

@@ -22,10 +22,10 @@ calls! {
     viewer fn approval(id: ApprovalId) -> ApprovalDetail;
 
     /// Whether the plan of an approval request is unchanged since its review.
-    operator fn check_approval(id: ApprovalId) -> bool;
+    operator fn check_approval(id: ApprovalId) -> bool as Plan;
 
     /// Approves another user's request.
-    operator fn approve(id: ApprovalId, reason: String) -> ApprovalResult;
+    operator fn approve(id: ApprovalId, reason: String) -> ApprovalResult as Plan;
 
     /// Rejects another user's request.
     operator fn reject(id: ApprovalId, reason: String) -> ();

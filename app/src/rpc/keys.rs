@@ -12,10 +12,10 @@ calls! {
     viewer fn key_index(cluster: ClusterId) -> keys::IndexState;
 
     /// Returns the next page of search results. Searching in values requires permission to read them.
-    viewer fn search_keys(cluster: ClusterId, search: keys::KeySearch) -> keys::SearchPage;
+    viewer fn search_keys(cluster: ClusterId, search: keys::KeySearch) -> keys::SearchPage as PageScan;
 
     /// Measures a batch of value sizes under a prefix. The response includes a cursor for the next batch.
-    viewer fn scan_key_sizes(cluster: ClusterId, prefix: keys::Key, after: Option<keys::Key>) -> keys::SearchPage;
+    viewer fn scan_key_sizes(cluster: ClusterId, prefix: keys::Key, after: Option<keys::Key>) -> keys::SearchPage as PageScan;
 
     /// Returns a value at the current or an earlier revision.
     operator fn value(cluster: ClusterId, query: keys::ValueQuery) -> keys::ValueView;
@@ -24,18 +24,18 @@ calls! {
     operator fn value_diff(cluster: ClusterId, query: keys::DiffQuery) -> keys::ValueDiff;
 
     /// Merges two concurrent edits of a text value after a write conflict.
-    operator fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> keys::MergeResult;
+    operator fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> keys::MergeResult as ValueMerge;
 
-    operator fn diff_texts(cluster: ClusterId, from: String, to: String) -> keys::ValueDiff;
+    operator fn diff_texts(cluster: ClusterId, from: String, to: String) -> keys::ValueDiff as ValueMerge;
 
     /// Returns a key's earlier revisions, newest first.
-    operator fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> keys::HistoryPage;
+    operator fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> keys::HistoryPage as KeyHistory;
 
     /// Reads a key from each member separately.
     operator fn read_from_members(cluster: ClusterId, key: keys::Key) -> keys::ReplicationCheck;
 
     /// Writes a key unless it has changed since it was read.
-    operator fn put_key(cluster: ClusterId, put: keys::PutKey) -> keys::EditResult;
+    operator fn put_key(cluster: ClusterId, put: keys::PutKey) -> keys::EditResult as ValueWrite;
 
     /// Renames or copies a key.
     operator fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> keys::EditResult;
@@ -78,16 +78,16 @@ calls! {
     admin fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>, version: EditVersion) -> ();
 
     /// Returns one page of the differences between two clusters, revisions or prefixes.
-    operator fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> keys::ComparePage;
+    operator fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> keys::ComparePage as PageScan;
 
     /// Lists the stored key exports, newest first.
     operator fn key_files(cluster: ClusterId) -> Vec<keys::KeyFile>;
 
     /// Previews the import of one chunk of a stored file.
-    operator fn preview_import(cluster: ClusterId, file: KeyFileId, query: keys::PreviewQuery) -> keys::ImportPreview;
+    operator fn preview_import(cluster: ClusterId, file: KeyFileId, query: keys::PreviewQuery) -> keys::ImportPreview as KeyFileScan;
 
     /// Compares a key's value in a stored file with its current value.
-    operator fn import_diff(cluster: ClusterId, file: KeyFileId, key: keys::Key) -> keys::ValueDiff;
+    operator fn import_diff(cluster: ClusterId, file: KeyFileId, key: keys::Key) -> keys::ValueDiff as KeyFileScan;
 
     /// Deletes a stored file before it expires.
     operator fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> ();

@@ -13,7 +13,7 @@ calls! {
     viewer fn get_key_usage(id: ClusterId) -> KeyUsage;
 
     /// Compares the hashes of the members' key-value stores.
-    operator fn consistency_check(id: ClusterId) -> ConsistencyReport;
+    operator fn consistency_check(id: ClusterId) -> ConsistencyReport as ConsistencyCheck;
 
     /// The state of automatic space reclamation.
     viewer fn get_auto_reclaim(id: ClusterId) -> AutoReclaim;

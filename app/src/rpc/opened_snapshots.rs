@@ -18,7 +18,7 @@ calls! {
     admin fn close_snapshot(id: ClusterId) -> ();
 
     /// Saves keys from an opened snapshot as a key export, for import into a cluster.
-    admin fn keys_from_snapshot(id: ClusterId, take: snapshots::ExtractKeysRequest) -> keys::KeyFile;
+    admin fn keys_from_snapshot(id: ClusterId, take: snapshots::ExtractKeysRequest) -> keys::KeyFile as KeyFileScan;
 
     /// Starts a restore drill on the console or on a host.
     operator fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> snapshots::Drill;

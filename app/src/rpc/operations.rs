@@ -29,13 +29,13 @@ calls! {
     admin fn leftovers(cluster: Option<ClusterId>, on_hosts: bool) -> Leftovers;
 
     /// Creates a plan without changing anything.
-    operator fn plan(plan: PlanRequest) -> PlanView;
+    operator fn plan(plan: PlanRequest) -> PlanView as Plan;
 
     /// Compares the source of a copy or an import with its target.
-    operator fn plan_differences(plan: PlanRequest) -> PlanDifferences;
+    operator fn plan_differences(plan: PlanRequest) -> PlanDifferences as KeyFileScan;
 
     /// Starts the reviewed plan, or returns the new plan if it has changed.
-    operator fn start(start: StartRequest) -> StartResult;
+    operator fn start(start: StartRequest) -> StartResult as Plan;
 
     /// Lists the operations of one cluster or of all clusters, newest first.
     viewer fn operations(cluster: Option<ClusterId>) -> Vec<OperationSummary>;

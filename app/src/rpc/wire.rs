@@ -5,6 +5,8 @@
 mod browser;
 #[cfg(feature = "ssr")]
 mod server;
+#[cfg(feature = "ssr")]
+mod work;
 
 #[cfg(not(feature = "ssr"))]
 pub(super) use browser::post;
@@ -14,21 +16,26 @@ pub(crate) use browser::{track_input, track_session};
 pub use server::{Endpoint, RequestBody};
 #[cfg(feature = "ssr")]
 pub(super) use server::{backend, encode};
+#[cfg(feature = "ssr")]
+pub use work::Work;
 
 use crate::error::AppError;
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
 use serde::de::DeserializeOwned;
 
 /// Declares calls, as `role fn name(arguments) -> Output;`. The endpoint is `/rpc/name`. The role is `anyone`, or the
-/// lowest role that the server accepts. A test compares it with the server's permit.
+/// lowest role that the server accepts. A test compares it with the server's permit. A call that needs other
+/// limits than the ordinary ones names its `Work` after the output: `-> Output as KeyFileScan;`.
 ///
 /// Each call becomes an async function for pages, a method of the trait `Calls` for the server, and an [`Endpoint`].
 /// All serialization is compiled here, so that a change in the server does not compile it again.
 macro_rules! calls {
     (@path $name:ident) => { concat!("/rpc/", stringify!($name)) };
+    (@work) => { super::Work::Ordinary };
+    (@work $work:ident) => { super::Work::$work };
     ($(
         $(#[$doc:meta])*
-        $role:ident fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty;
+        $role:ident fn $name:ident($($(#[$serde:meta])* $arg:ident: $type:ty),* $(,)?) -> $output:ty $(as $work:ident)?;
     )*) => {
         $(
             $(#[$doc])*
@@ -64,6 +71,7 @@ macro_rules! calls {
             super::Endpoint {
                 path: calls!(@path $name),
                 role: stringify!($role),
+                work: calls!(@work $($work)?),
                 arguments: &[$((stringify!($arg), stringify!($type))),*],
                 start: |backend, body| {
                     #[derive(serde::Deserialize)]

@@ -3,6 +3,7 @@
 
 use crate::api::caller::{Body, Caller, Id, Params};
 use crate::api::problem::{self, ApiProblem, ProblemBody};
+use crate::http::admission::reserve_for_approval;
 use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
@@ -63,6 +64,7 @@ pub async fn check_approval(
     Id(id): Id<ApprovalId>,
 ) -> Result<Json<ApprovalCheck>, ApiProblem> {
     let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
+    let _share = reserve_for_approval(&state.budget, &state.console, &caller.0, &id).await?;
     Ok(Json(state.console.operations.check_approval(&permit, &id).await?))
 }
 
@@ -83,6 +85,7 @@ pub async fn approve_request(
     Body(decision): Body<DecisionReason>,
 ) -> Result<Response, ApiProblem> {
     let permit = state.console.auth.permit_approval_decision(&caller.0, &id).await?;
+    let _share = reserve_for_approval(&state.budget, &state.console, &caller.0, &id).await?;
     Ok(match state.console.operations.approve(&permit, &id, &decision.reason).await? {
         ApprovalOutcome::PlanChanged { plan } => problem::approval_outdated_response(plan),
         outcome @ ApprovalOutcome::SwitchedOff => (StatusCode::ACCEPTED, Json(outcome)).into_response(),

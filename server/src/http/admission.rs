@@ -1,21 +1,27 @@
-//! Admits a request to its handler: reserves its share of the memory budget, receives its body and counts its lists.
+//! Admits a request to its handler: applies the route's limits, reserves the request's share of the memory budget,
+//! receives its body and counts its lists.
 //!
 //! This middleware runs after authentication, so that an unauthenticated client cannot hold any of the budget.
 
-use super::budget::{Budget, SMALL_BODY_BYTES, Share, Work};
+use super::budget::{Budget, Share};
+use super::limits::{self, Limits, SMALL_BODY_BYTES};
 use super::{download, lists};
 use crate::api::caller::Caller;
 use crate::api::problem::ApiProblem;
 use crate::session::SessionActor;
 use axum::body::{Body, BodyDataStream, Bytes};
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::middleware::{self, FromFnLayer, Next};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::{self, Fuse};
 use http::request::Parts;
 use http::{HeaderName, Method, StatusCode, header};
-use quorate_domain::{Problem, ProblemKind};
+use http_body_util::{BodyExt, Limited};
+use quorate_app::rpc::Work;
+use quorate_core::{Actor, Console, act};
+use quorate_domain::{ApprovalId, Problem, ProblemKind};
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::Instrument;
@@ -27,40 +33,63 @@ const MAX_HEAD_WAIT: Duration = Duration::from_secs(2);
 const RETRY_AFTER_SECONDS: &str = "10";
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(600);
+/// The largest body over its limit that is still read to its end, because a client reads the response only after it has
+/// finished sending.
+const MAX_DRAIN_BYTES: u64 = 32 << 20;
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Chunks = Fuse<BodyDataStream>;
+type Admit = fn(State<(Budget, Work)>, Request, Next) -> BoxFuture<'static, Response>;
+type Admission = FromFnLayer<Admit, (Budget, Work), (State<(Budget, Work)>, Request)>;
 
-pub(crate) async fn admit(State(budget): State<Budget>, request: Request, next: Next) -> Response {
-    let max_wait = if request.method() == Method::HEAD { MAX_HEAD_WAIT } else { MAX_WAIT };
-    admit_within(&budget, max_wait, request, next).await.unwrap_or_else(IntoResponse::into_response)
+/// The middleware for routes that do `work`. A route has exactly one.
+pub(crate) fn layer(budget: &Budget, work: Work) -> Admission {
+    let admit: Admit = |State((budget, work)), request, next| Box::pin(admit_in_time(budget, work, request, next));
+    middleware::from_fn_with_state((budget.clone(), work), admit)
 }
 
-async fn admit_within(
-    budget: &Budget,
-    max_wait: Duration,
-    request: Request,
-    next: Next,
-) -> Result<Response, ApiProblem> {
-    let (parts, body) = request.into_parts();
-    let work = Work::of(&parts.method, parts.uri.path());
-    let (mut chunks, mut received) = (body.into_data_stream().fuse(), Vec::new());
-    let length = header_text(&parts, header::CONTENT_LENGTH).parse().ok();
-    receive(&mut chunks, &mut received, work.head_bytes(length, is_authenticated(&parts))).await?;
+async fn admit_in_time(budget: Budget, work: Work, mut request: Request, next: Next) -> Response {
+    let limits = Limits::of(work);
+    DefaultBodyLimit::disable().apply(&mut request);
+    let admitted = admit(&budget, limits, request, next);
+    match limits.timeout {
+        Some(limit) => timeout(limit, admitted).await.map_err(|_| StatusCode::GATEWAY_TIMEOUT).into_response(),
+        None => admitted.await.into_response(),
+    }
+}
 
-    let share = match work.share_mib(&received, length) {
+async fn admit(budget: &Budget, limits: Limits, request: Request, next: Next) -> Result<Response, ApiProblem> {
+    let (parts, mut body) = request.into_parts();
+    let length: Option<u64> = header_text(&parts, header::CONTENT_LENGTH).parse().ok();
+    if length > Some(limits.body_bytes as u64) {
+        if length <= Some(MAX_DRAIN_BYTES) {
+            let _ = timeout(DRAIN_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
+        }
+        return Ok(StatusCode::PAYLOAD_TOO_LARGE.into_response());
+    }
+
+    let mut chunks = StreamExt::fuse(Body::new(Limited::new(body, limits.body_bytes)).into_data_stream());
+    let mut received = Vec::new();
+    receive(&mut chunks, &mut received, limits.head_bytes(length, is_authenticated(&parts))).await?;
+
+    let max_wait = if parts.method == Method::HEAD { MAX_HEAD_WAIT } else { MAX_WAIT };
+    let share = match limits.share_mib(&received, length) {
         0 => None,
         mib if is_authenticated(&parts) => match budget.reserve(mib, max_wait).await {
-            None => return Ok(refuse(chunks, busy_response())),
+            None => {
+                let response = ([(header::RETRY_AFTER, RETRY_AFTER_SECONDS)], ApiProblem(busy()));
+                return Ok(refuse(chunks, response.into_response()));
+            }
             share => share,
         },
-        _ if !work.is_upload() && received.len() > SMALL_BODY_BYTES => {
+        _ if !limits.is_upload() && received.len() > SMALL_BODY_BYTES => {
             return Ok(refuse(chunks, StatusCode::PAYLOAD_TOO_LARGE.into_response()));
         }
         // The handler refuses the request without reading its body.
         _ => None,
     };
 
-    if work.is_upload() {
+    if limits.is_upload() {
         let body = Body::from_stream(stream::iter([Ok(Bytes::from(received))]).chain(chunks));
         return Ok(run_upload(Request::from_parts(parts, body), next, share).await);
     }
@@ -72,11 +101,27 @@ async fn admit_within(
 
     let response = next.run(Request::from_parts(parts, received.into())).await;
     Ok(match share {
-        Some(share) if work == Work::Download && response.status().is_success() => {
+        Some(share) if limits.work == Work::Download && response.status().is_success() => {
             download::relay(response, share, download::READ_TIMEOUT)
         }
         _ => response,
     })
+}
+
+/// Reserves the share for planning an approval request again. Its handler calls this, because only the stored request
+/// has the kind.
+pub(crate) async fn reserve_for_approval(
+    budget: &Budget,
+    console: &Console,
+    actor: &Actor,
+    id: &ApprovalId,
+) -> Result<Option<Share>, Problem> {
+    let permit = console.auth.permit_approval::<act::ViewOperations>(actor, id).await?;
+    let kind = console.operations.approval(&permit, id).await?.request.kind;
+    match limits::plan_mib(&kind) {
+        0 => Ok(None),
+        mib => budget.reserve(mib, MAX_WAIT).await.ok_or_else(busy).map(Some),
+    }
 }
 
 fn header_text(parts: &Parts, name: HeaderName) -> &str {
@@ -117,8 +162,7 @@ fn refuse(mut chunks: Chunks, response: Response) -> Response {
     response
 }
 
-fn busy_response() -> Response {
-    let problem = Problem::new(ProblemKind::Throttled, "The console is busy with other uploads and downloads")
-        .with_detail("Nothing was changed. Try again when they have finished.");
-    ([(header::RETRY_AFTER, RETRY_AFTER_SECONDS)], ApiProblem(problem)).into_response()
+fn busy() -> Problem {
+    Problem::new(ProblemKind::Throttled, "The console is busy with other uploads and downloads")
+        .with_detail("Nothing was changed. Try again when they have finished.")
 }

@@ -1,6 +1,7 @@
 //! Approval requests and the two-person rule.
 
 use super::RequestContext;
+use crate::http::admission::reserve_for_approval;
 use async_trait::async_trait;
 use quorate_app::rpc::approvals::{ApprovalResult, Calls};
 use quorate_core::act;
@@ -23,12 +24,14 @@ impl Calls for RequestContext {
     async fn check_approval(&self, id: ApprovalId) -> Result<bool, Problem> {
         let actor = self.actor()?;
         let permit = self.console.auth.permit_approval_decision(actor, &id).await?;
+        let _share = reserve_for_approval(&self.budget, &self.console, actor, &id).await?;
         Ok(self.console.operations.check_approval(&permit, &id).await?.same)
     }
 
     async fn approve(&self, id: ApprovalId, reason: String) -> Result<ApprovalResult, Problem> {
         let actor = self.actor()?;
         let permit = self.console.auth.permit_approval_decision(actor, &id).await?;
+        let _share = reserve_for_approval(&self.budget, &self.console, actor, &id).await?;
         Ok(match self.console.operations.approve(&permit, &id, &reason).await? {
             ApprovalOutcome::Started { operation } => {
                 ApprovalResult { operation: Some(operation), plan_changed: false }

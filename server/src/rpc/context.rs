@@ -1,6 +1,7 @@
 //! The caller of a page or of a call. It is the only source of the caller's identity for both.
 
 use crate::edits::{EditLock, Edits, Object};
+use crate::http::budget::Budget;
 use crate::http::peer::client_address;
 use crate::session::{SessionActor, SessionHandle};
 use crate::state::AppState;
@@ -16,6 +17,7 @@ use std::sync::OnceLock;
 pub(crate) struct RequestContext {
     pub(super) console: Console,
     pub(super) edits: Edits,
+    pub(super) budget: Budget,
     /// The caller, or `None` before login.
     pub(super) actor: Option<Actor>,
     pub(super) session: SessionHandle,
@@ -41,6 +43,7 @@ impl RequestContext {
         Some(Self {
             console: state.console.clone(),
             edits: state.edits.clone(),
+            budget: state.budget.clone(),
             actor: parts.extensions.get::<SessionActor>().and_then(|actor| actor.0.clone()),
             session: SessionHandle::from_parts(parts, state.console.clone())?,
             source: client_address(&parts.extensions),

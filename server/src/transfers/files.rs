@@ -118,12 +118,6 @@ pub struct DownloadQuery {
     pub reveal: Option<bool>,
 }
 
-/// Whether a path is the upload route for key exports, which has a larger body limit and no timeout.
-pub fn is_key_file_upload(path: &str) -> bool {
-    let cluster_path = path.strip_prefix("/api/v1/clusters/").or_else(|| path.strip_prefix("/transfers/clusters/"));
-    cluster_path.and_then(|rest| rest.split_once('/')).is_some_and(|(_, rest)| rest == "keys/files")
-}
-
 /// Uploads a key export for a browser session.
 pub async fn upload(
     State(state): State<AppState>,
@@ -231,15 +225,5 @@ mod tests {
         assert_eq!(download_name("back.json"), "back.ndjson");
         assert_eq!(download_name("keys"), "keys.ndjson");
         assert_eq!(download_name("..\\..\"\r\n/x.y.yaml"), "x.y.ndjson");
-    }
-
-    #[test]
-    fn recognizes_only_key_file_upload_paths() {
-        assert!(is_key_file_upload("/api/v1/clusters/c-aaaa/keys/files"));
-        assert!(is_key_file_upload("/transfers/clusters/c-aaaa/keys/files"));
-        for other in ["/api/v1/clusters/c-a/keys/files/kf-a/preview", "/api/v1/clusters/keys/files", "/rpc/keys/files"]
-        {
-            assert!(!is_key_file_upload(other), "{other}");
-        }
     }
 }

@@ -48,11 +48,6 @@ pub struct SnapshotDownload {
     pub decrypt: bool,
 }
 
-/// Whether a path is a snapshot upload, which has no body limit and no timeout.
-pub fn is_snapshot_upload(path: &str) -> bool {
-    matches!(path, "/api/v1/snapshots" | "/transfers/snapshots")
-}
-
 /// Downloads a snapshot for a browser session.
 pub async fn download(
     State(state): State<AppState>,
@@ -205,11 +200,5 @@ mod tests {
     #[test]
     fn rejects_a_range_beyond_the_end() {
         assert_eq!(evaluate_range("bytes=100-", None), RangeRequest::Unsatisfiable);
-    }
-
-    #[test]
-    fn recognizes_only_snapshot_upload_paths() {
-        assert!(is_snapshot_upload("/api/v1/snapshots") && is_snapshot_upload("/transfers/snapshots"));
-        assert!(!is_snapshot_upload("/api/v1/snapshots/sn-a") && !is_snapshot_upload("/api/v1/clusters/c-a/snapshots"));
     }
 }

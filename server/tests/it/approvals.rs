@@ -12,7 +12,7 @@ use std::process::Command;
 
 impl ClusterFixture {
     /// Returns a fixture whose cluster has the two-person rule enabled, and the API client of a second admin.
-    async fn with_two_person_rule() -> (Self, Api) {
+    pub(crate) async fn with_two_person_rule() -> (Self, Api) {
         let fixture = Self::new(1).await;
         let on = json!({"on": true, "reason": "it is prod"});
         let (status, problem) = fixture.send(Role::Admin, Method::PUT, "/two-person-rule", &on).await;
@@ -29,7 +29,7 @@ impl ClusterFixture {
     }
 
     /// Plans and requests a key deletion. Returns the status, the body and the `Location` header.
-    async fn request_deletion(&self, reason: Value) -> (StatusCode, Value, String) {
+    pub(crate) async fn request_deletion(&self, reason: Value) -> (StatusCode, Value, String) {
         let params = json!({"cluster": self.cluster, "prefix": "/gone/"});
         let plan = self.admin.plan("delete_keys", params).await;
         assert_eq!(plan["second_person"], true);

@@ -1,21 +1,25 @@
 //! Many or large requests. The benchmark `crowd` measures the memory and the timeouts.
 
 use crate::keys::ClusterFixture;
-use crate::support::{Api, App, Browser, PASSWORD, until};
+use crate::support::{Api, App, Browser, PASSWORD, send_json, until};
 use flate2::Compression;
 use flate2::read::GzEncoder;
 use quorate_domain::Role;
+use quorate_testkit::json::{ValueExt, start_request_body};
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use std::io::Read;
+use std::pin::pin;
+use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 /// The number of snapshot uploads that fit in the memory budget.
 const ADMITTED_UPLOADS: usize = 10;
 
-async fn snapshot_count(api: &Api) -> usize {
-    api.get("/snapshots").await.as_array().expect("snapshots").len()
+async fn upload_count(api: &Api) -> usize {
+    let snapshots = api.get("/snapshots").await;
+    snapshots.as_array().expect("snapshots").iter().filter(|snapshot| snapshot["origin"]["from"] == "upload").count()
 }
 
 /// Starts snapshot uploads that send no data, and returns once all that fit in the budget have started.
@@ -29,7 +33,7 @@ async fn stall_uploads(app: &App, api: &Api, count: usize) -> Vec<TcpStream> {
         connection.write_all(request.as_bytes()).await.expect("request");
         connections.push(connection);
     }
-    until("the uploads have started", || async move { snapshot_count(api).await >= count.min(ADMITTED_UPLOADS) }).await;
+    until("the uploads have started", || async move { upload_count(api).await >= count.min(ADMITTED_UPLOADS) }).await;
     connections
 }
 
@@ -38,7 +42,7 @@ async fn stalled_uploads_wait_for_the_budget_and_do_not_prevent_a_login() {
     let (app, api) = App::with_admin_api().await;
     let connections = stall_uploads(&app, &api, 3 * ADMITTED_UPLOADS).await;
     app.logged_in("admin").await;
-    assert_eq!(snapshot_count(&api).await, ADMITTED_UPLOADS);
+    assert_eq!(upload_count(&api).await, ADMITTED_UPLOADS);
 
     drop(connections);
     let upload = api.request(Method::POST, "/snapshots").body("not a snapshot").send().await.expect("response");
@@ -68,6 +72,41 @@ async fn small_gzip_key_file_is_accepted_beside_slow_transfers() {
     let upload = fixture.cluster_request(Role::Admin, Method::POST, "/keys/files", &[]).body(file);
     let stored: Value = upload.send().await.expect("response").json().await.expect("json");
     assert_eq!(stored["keys"], "3000", "{stored}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_waits_for_memory_whenever_it_is_planned_again() {
+    let (fixture, second) = ClusterFixture::with_two_person_rule().await;
+    let upload = fixture.cluster_request(Role::Admin, Method::POST, "/keys/files", &[("format", "ndjson")]);
+    let (_, file) = send_json(upload.body(r#"{"key":"/app/a","value":"1"}"#)).await;
+    let params = json!({"cluster": fixture.cluster, "file": file["id"], "mode": "overwrite"});
+    let mut start = start_request_body("import_keys", &fixture.admin.plan("import_keys", params).await);
+    start["reason"] = "new settings".into();
+    let import = fixture.admin.post("/operations", start.clone()).await["request"].expect_str().to_owned();
+    let (_, deletion, _) = fixture.request_deletion(json!("old keys")).await;
+    let browser = fixture.app.logged_in("admin").await;
+
+    let connections = stall_uploads(&fixture.app, &fixture.admin, ADMITTED_UPLOADS).await;
+    let other_kind = second.get(&format!("/approvals/{}/plan", deletion["request"].expect_str())).await;
+    assert_eq!(other_kind["same"], true);
+
+    let (check, approve) = (format!("/approvals/{import}/plan"), format!("/approvals/{import}/approve"));
+    let any_other_answer = async {
+        tokio::select! {
+            _ = fixture.admin.try_post("/operations", start.clone()) => "API start",
+            _ = second.call(Method::GET, &check, Value::Null) => "API check",
+            _ = browser.rpc("start", json!({"start": start})) => "page start",
+            _ = browser.rpc("check_approval", json!({"id": import})) => "page check",
+            _ = browser.rpc("approve", json!({"id": import, "reason": "own request"})) => "page approval",
+        }
+    };
+    let mut approval = pin!(second.post(&approve, json!({"reason": "looks right"})));
+    tokio::select! {
+        request = any_other_answer => panic!("{request} did not wait"),
+        started = &mut approval => panic!("the approval did not wait: {started}"),
+        () = tokio::time::sleep(Duration::from_secs(1)) => drop(connections),
+    }
+    fixture.wait_until_done(&approval.await).await;
 }
 
 async fn head(browser: &Browser<'_>, path: &str) -> Response {

@@ -1,6 +1,6 @@
 //! Passes a call to the server's [`Backend`].
 
-use crate::rpc::Backend;
+use crate::rpc::{Backend, Work};
 use leptos::context::use_context;
 use quorate_domain::{Problem, ProblemKind};
 use serde::Serialize;
@@ -28,6 +28,7 @@ impl RequestBody<'_> {
 pub struct Endpoint {
     pub path: &'static str,
     pub role: &'static str,
+    pub work: Work,
     /// Names and types.
     pub arguments: &'static [(&'static str, &'static str)],
     /// Returns `None` for invalid arguments.
