@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod cells;
 mod columns;
 mod conversion;
+mod cron;
 pub(crate) mod data_dir;
 mod host_text;
 pub(crate) mod migrations;

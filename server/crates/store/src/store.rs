@@ -99,6 +99,7 @@ impl Store {
         if run_migrations {
             Box::pin(store.clean_host_text()).await?;
             Box::pin(store.convert_stored_json()).await?;
+            Box::pin(store.convert_cron_expressions()).await?;
         }
         drop(lock);
         Ok(store)

@@ -12,7 +12,7 @@ use quorate_domain::monitoring::changes::{Fact, FactKind, Health, Reading, Topic
 use quorate_domain::operations::OperationState;
 use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::{ClusterVisibility, Role, Timestamp, fixtures};
-use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError, VaultRow};
+use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, StagedBackup, Store, StoreError, VaultRow};
 use sqlx::Connection;
 
 /// Rows as the first release wrote them. They are literal SQL, so that changes to the code cannot affect them.
@@ -493,4 +493,32 @@ async fn restores_of_an_earlier_release_name_their_snapshots() {
     let operations = store.own_operations(&"c-demo".parse().unwrap(), 0).await.unwrap();
     let restored = Some(RestoredSnapshot { at: snapshot.at, after_loss: true });
     assert_eq!(Vec::from_iter(operations.iter().map(|own| own.restores)), [restored, restored, None]);
+}
+
+#[tokio::test]
+async fn cron_expressions_are_converted_by_an_upgrade_and_by_a_restore() {
+    let rows = r#"
+        INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
+        INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
+        INSERT INTO snapshot_schedules VALUES ('sc-aaaa', 'c-aaaa', 'v-aaaa', '{"vault":"v-aaaa","cron":"0 2, * * *",
+            "time_zone":"UTC","retention":{"last":5},"drill_cron":"0 4 * * SUN-SUN","enabled":true}', 6, 8, NULL, NULL);"#;
+    let later_rows = r#"
+        INSERT INTO console_schedule (id, vault, given)
+            VALUES (1, 'v-aaaa', '{"vault":"v-aaaa","cron":"0, 3 * * *","time_zone":"UTC","keep":7,"enabled":true}');
+        INSERT INTO defrag_schedules (cluster, settings) VALUES ('c-aaaa', '{"cron":"0 5 * * 1,L"}');"#;
+    let (dir, key, mut conn) = database_at_schema(6).await;
+    sqlx::raw_sql(rows).execute(&mut conn).await.unwrap();
+    quorate_store::MIGRATOR.run_to(SCHEMA_0_7, &mut conn).await.unwrap();
+    sqlx::raw_sql(later_rows).execute(&mut conn).await.unwrap();
+    conn.close().await.unwrap();
+
+    let (target, backup) = (tempfile::tempdir().unwrap(), std::fs::File::open(dir.path().join(DATABASE_FILE)).unwrap());
+    let staged = StagedBackup::read(target.path(), backup, true, false).unwrap();
+    for store in [staged.open(key, Timestamp(9)).await.unwrap(), open(dir.path()).await] {
+        let snapshots = store.schedules().await.unwrap().remove(0).settings;
+        let console = store.console_schedule().await.unwrap().unwrap().settings;
+        let defrag = store.defrag_schedule(&"c-aaaa".parse().unwrap()).await.unwrap().unwrap().settings;
+        let expressions = [snapshots.cron, snapshots.drill_cron, console.cron, defrag.cron];
+        assert_eq!(expressions, ["0 2 * * *", "0 4 * * 0-7", "0 3 * * *", "0 5 * * 1"]);
+    }
 }

@@ -127,12 +127,6 @@ mod tests {
         times
     }
 
-    #[test]
-    fn stored_expression_with_a_trailing_comma_still_runs() {
-        let from = "2027-01-01T00:00:00Z";
-        assert_eq!(occurrences("0 2, * * *", "UTC", from, 2), occurrences("0 2 * * *", "UTC", from, 2));
-    }
-
     fn new_schedule(cron: &str, time_zone: &str) -> NewSchedule {
         NewSchedule {
             vault: VaultId::from_random([1; 10]),
