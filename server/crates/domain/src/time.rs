@@ -1,5 +1,6 @@
 //! Timestamps in milliseconds since the Unix epoch, in UTC. `core::clock` supplies the current time.
 
+use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, Utc};
 use serde::{Deserialize, Serialize};
 
 /// Milliseconds since 1970-01-01T00:00:00Z.
@@ -19,11 +20,27 @@ impl Timestamp {
         Timestamp(self.0.saturating_add(millis))
     }
 
+    /// Omits the milliseconds. A time outside the calendar's range becomes the nearest time in it.
+    fn date_time(self) -> DateTime<Utc> {
+        let (first, last) = (DateTime::<Utc>::MIN_UTC.timestamp(), DateTime::<Utc>::MAX_UTC.timestamp());
+        DateTime::from_timestamp(self.0.div_euclid(1000).clamp(first, last), 0).unwrap_or_default()
+    }
+
+    /// Identifies the week in UTC, such as 202648. Weeks start on Monday.
+    pub fn week_number(self) -> i64 {
+        let week = self.date_time().iso_week();
+        i64::from(week.year()) * 100 + i64::from(week.week())
+    }
+
+    /// Identifies the month in UTC, such as 202611.
+    pub fn month_number(self) -> i64 {
+        let date = self.date_time();
+        i64::from(date.year()) * 100 + i64::from(date.month())
+    }
+
     /// Formats as `2026-11-23 18:17:02 UTC`.
     pub fn to_utc_text(self) -> String {
-        let (y, m, d) = civil_date(self.0.div_euclid(86_400_000));
-        let second = self.0.rem_euclid(86_400_000) / 1000;
-        format!("{y:04}-{m:02}-{d:02} {:02}:{:02}:{:02} UTC", second / 3600, second / 60 % 60, second % 60)
+        self.date_time().to_string()
     }
 
     /// Formats in a zone that is `offset_minutes` ahead of UTC, as `2026-11-23 19:17:02 UTC+01:00`. A zero offset is
@@ -70,25 +87,15 @@ impl Timestamp {
         let mut part = |digits: usize| {
             parts.next().filter(|part| part.len() == digits && part.bytes().all(|b| b.is_ascii_digit()))?.parse().ok()
         };
-        let (year, month, day): (i64, i64, i64) = (part(4)?, part(2)?, part(2)?);
-        if parts.next().is_some() || year < 1970 {
-            return None;
-        }
-        let days = days_from_civil(year, month, day);
-        // An invalid date, such as February 30, converts back to a different date.
-        (civil_date(days) == (year, month, day)).then_some(Timestamp(days * 86_400_000))
+        let (year, month, day): (u16, u16, u16) = (part(4)?, part(2)?, part(2)?);
+        let date = NaiveDate::from_ymd_opt(year.into(), month.into(), day.into())?;
+        let midnight = date.and_time(NaiveTime::MIN).and_utc();
+        (parts.next().is_none() && year >= 1970).then_some(Timestamp(midnight.timestamp_millis()))
     }
 
     /// Formats as `20261123-181702`, for file and directory names.
     pub fn to_file_name_text(self) -> String {
-        let text = self.to_utc_text();
-        text.chars().filter(char::is_ascii_digit).enumerate().fold(String::new(), |mut out, (i, c)| {
-            if i == 8 {
-                out.push('-');
-            }
-            out.push(c);
-            out
-        })
+        self.to_rfc3339().replace(['-', ':', 'Z'], "").replace('T', "-")
     }
 }
 
@@ -102,28 +109,6 @@ fn parse_time_of_day(text: &str) -> Option<i64> {
     };
     let seconds = i64::from(hour) * 3600 + i64::from(minute) * 60 + i64::from(second);
     (hour < 24 && minute < 60 && second < 60).then_some(seconds * 1000)
-}
-
-/// Converts days since the epoch to (year, month, day) in the proleptic Gregorian calendar, with the public "days from
-/// civil" algorithm. `chrono` would add 1.2 KB of compressed WebAssembly for these two functions.
-fn civil_date(days: i64) -> (i64, i64, i64) {
-    let shifted_days = days + 719_468;
-    let era = shifted_days.div_euclid(146_097);
-    let day_of_era = shifted_days.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day_of_year - (153 * month_from_march + 2) / 5 + 1)
-}
-
-/// The inverse of `civil_date`.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = year - i64::from(month <= 2);
-    let era = year.div_euclid(400);
-    let year_of_era = year - era * 400;
-    let day_of_year = (153 * (month + if month > 2 { -3 } else { 9 }) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
 #[cfg(test)]
@@ -147,6 +132,16 @@ mod tests {
         assert_eq!(Timestamp(1_709_210_096_000).to_rfc3339(), "2024-02-29T12:34:56Z");
         assert_eq!(Timestamp(1_709_210_096_000).to_file_name_text(), "20240229-123456");
         assert_eq!(Timestamp(-1000).to_utc_text(), "1969-12-31 23:59:59 UTC");
+        assert_eq!(Timestamp(1999).to_utc_text(), "1970-01-01 00:00:01 UTC");
+        assert!(Timestamp(i64::MAX).to_utc_text().ends_with("-12-31 23:59:59 UTC"));
+    }
+
+    #[test]
+    fn week_starts_on_monday_and_can_span_two_years() {
+        let days =
+            ["2026-12-27", "2026-12-28", "2027-01-03", "2027-01-04"].map(|day| Timestamp::from_utc_date(day).unwrap());
+        assert_eq!(days.map(Timestamp::week_number), [202_652, 202_653, 202_653, 202_701]);
+        assert_eq!(days.map(Timestamp::month_number), [202_612, 202_612, 202_701, 202_701]);
     }
 
     #[test]

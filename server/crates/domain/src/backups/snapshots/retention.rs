@@ -41,8 +41,6 @@ pub struct RetentionCandidate {
 }
 
 const DAY_MILLIS: i64 = 86_400_000;
-/// The offset that makes weeks start on Monday. 1970-01-01 was a Thursday, three days after a Monday.
-const WEEK_OFFSET_MILLIS: i64 = 3 * DAY_MILLIS;
 
 /// Maps a timestamp to the number of its period.
 type PeriodNumberFn = fn(Timestamp) -> i64;
@@ -57,8 +55,8 @@ impl Retention {
             (self.last, |at| at.0),
             (self.hourly, |at| at.0.div_euclid(3_600_000)),
             (self.daily, |at| at.0.div_euclid(DAY_MILLIS)),
-            (self.weekly, |at| (at.0 + WEEK_OFFSET_MILLIS).div_euclid(7 * DAY_MILLIS)),
-            (self.monthly, month_number),
+            (self.weekly, Timestamp::week_number),
+            (self.monthly, Timestamp::month_number),
         ];
         for (count, period) in rules {
             let (mut remaining, mut previous_period) = (count, None);
@@ -81,13 +79,6 @@ impl Retention {
             .map(|(_, (snapshot, _))| snapshot.id.clone())
             .collect()
     }
-}
-
-/// Months since year 0.
-fn month_number(at: Timestamp) -> i64 {
-    let text = at.to_rfc3339();
-    let mut parts = text.split('-').map(|part| part.parse::<i64>().unwrap_or_default());
-    parts.next().unwrap_or_default() * 12 + parts.next().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -148,10 +139,6 @@ mod tests {
         };
         let weekly = Retention { weekly: 9, ..KEEP_NONE };
         assert_eq!(retained_indexes(weekly, &days(1, 15), MONDAY_MILLIS), [6, 13, 14]);
-
-        let months = ["2025-12-01", "2026-01-01", "2026-12-01", "2027-01-01"];
-        let numbers = months.map(|date| month_number(Timestamp::from_utc_date(date).unwrap()));
-        assert_eq!(numbers.map(|number| number - numbers[0]), [0, 1, 12, 13]);
     }
 
     proptest! {
