@@ -139,10 +139,10 @@ pub fn replace(database: &Path, current: Option<AuthBuckets>, enabled: Option<bo
     write(database, &[(SETTINGS_BUCKET, settings), (USERS_BUCKET, users), (ROLES_BUCKET, roles)])
 }
 
-/// Removes the password of every user. No password matches an empty hash, and etcd can set a new one.
-pub fn clear_passwords(database: &Path) -> io::Result<()> {
+/// Removes the password of every user, or `only` of one. No password matches an empty hash, and etcd can set a new one.
+pub fn clear_passwords(database: &Path, only: Option<&str>) -> io::Result<()> {
     let mut users = AuthBuckets::read(database)?.users;
-    for value in users.values_mut() {
+    for (_, value) in users.iter_mut().filter(|(name, _)| only.is_none_or(|only| only.as_bytes() == name.as_slice())) {
         *value = User { password_hash: Vec::new(), ..User::decode(&**value)? }.encode_to_vec();
     }
     write(database, &[(USERS_BUCKET, users)])

@@ -185,6 +185,36 @@ async fn soak_copy_shares_no_password_with_its_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_restore_in_place_shares_no_password_with_another_cluster_unless_asked() {
+    let source = LabCluster::with_hosts(2, 1).await;
+    source.run("set_authentication", source.auth_params(true)).await;
+    for user in ["app", "quorate"] {
+        set_password(&source, user, "first").await;
+    }
+    source.assert_console_can_write("/kept").await;
+    let snapshot = source.take_verified_snapshot_id().await;
+
+    let mut install = source.env.install_params("staging");
+    install["members"] = json!([{"host": source.env.host_ids[1]}]);
+    let installed = source.run("install_cluster", install).await;
+    let target = LabCluster { id: text(&installed["summary"]["cluster"]), env: source.env };
+    target.wait_healthy(1).await;
+    let read = async |login: &str| {
+        let endpoint = format!("--endpoints=http://{}:2379", target.host(1).address);
+        target.exec(1, &format!("etcdctl {endpoint} --user {login} get /kept --keys-only 2>&1; true")).await
+    };
+
+    restore(&target, &snapshot, json!({}), &["not their passwords"]).await;
+    for login in ["app:first", "quorate:first"] {
+        assert_contains_all(&read(login).await, &["authentication failed"]);
+    }
+
+    restore(&target, &snapshot, json!({"snapshot_users": true}), &[]).await;
+    assert_eq!(read("app:first").await.trim(), "/kept");
+    assert_contains_all(&read("quorate:first").await, &["authentication failed"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshot_of_an_uninstalled_cluster_needs_no_password() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.run("set_authentication", cluster.auth_params(true)).await;

@@ -27,7 +27,12 @@ async fn etcd_rejects_a_cleared_password_and_accepts_a_new_one() {
     std::fs::write(&file, download_database(&client(&source)).await).unwrap();
 
     let console = RawCredentials { user: "quorate".into(), password: "own".into(), ..Default::default() };
-    stored_auth::clear_passwords(file.path()).unwrap();
+    let has_password =
+        || stored_auth::accepts_root_login(&stored_auth::read(file.path()).unwrap(), &source.user, &source.password);
+    stored_auth::clear_passwords(file.path(), Some(&console.user)).unwrap();
+    assert!(has_password(), "only the named user loses its password");
+    stored_auth::clear_passwords(file.path(), None).unwrap();
+    assert!(!has_password());
     stored_auth::ensure_root_login(file.path(), &console.user, &console.password).unwrap();
     let token = etcd.token().to_owned();
     etcd.member_mut(0).restore(file.path(), &token, &[]);

@@ -37,11 +37,15 @@ pub struct AuthChange {
     pub enabled: Option<bool>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub clear_passwords: bool,
+    /// Removes only the password that the console generated for the snapshot's cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clear_console_password: bool,
 }
 
 impl AuthChange {
     pub fn unless_empty(self) -> Option<Self> {
-        (self.users.is_some() || self.enabled.is_some() || self.clear_passwords).then_some(self)
+        let clears = self.clear_passwords || self.clear_console_password;
+        (self.users.is_some() || self.enabled.is_some() || clears).then_some(self)
     }
 
     pub fn summary(&self) -> String {
@@ -53,7 +57,8 @@ impl AuthChange {
         });
         let setting = self.enabled.map(|on| format!("turn authentication {}", if on { "on" } else { "off" }));
         let passwords = self.clear_passwords.then(|| "remove the users' passwords".to_owned());
-        Vec::from_iter(users.into_iter().chain(setting).chain(passwords)).join(", and ")
+        let login = self.clear_console_password.then(|| "remove the other cluster's console password".to_owned());
+        Vec::from_iter(users.into_iter().chain(setting).chain(passwords).chain(login)).join(", and ")
     }
 }
 

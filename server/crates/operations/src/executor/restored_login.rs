@@ -8,6 +8,7 @@ use crate::steps::restore::processing_timeout_seconds;
 use crate::survivor;
 use quorate_bolt::Sha256;
 use quorate_domain::ClusterId;
+use quorate_domain::etcd::auth::CONSOLE_USER;
 use quorate_etcd::stored_auth::{self, AuthBuckets};
 use quorate_remote::Command;
 use std::fs::{self, File};
@@ -38,7 +39,9 @@ impl StepExecutor {
             if let Some(change) = change {
                 stored_auth::replace(&unfinished, current, change.enabled)?;
                 if change.clear_passwords {
-                    stored_auth::clear_passwords(&unfinished)?;
+                    stored_auth::clear_passwords(&unfinished, None)?;
+                } else if change.clear_console_password {
+                    stored_auth::clear_passwords(&unfinished, Some(CONSOLE_USER))?;
                 }
             }
             if let Some((user, password)) = access.as_ref().and_then(|access| access.login()) {

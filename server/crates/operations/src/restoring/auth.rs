@@ -26,6 +26,8 @@ const STAYS_ENABLED_WARNING: &str = "Authentication stays on, although it is off
     is not in the snapshot has no access until you add that user.";
 const NO_PASSWORDS_WARNING: &str = "The copy has the etcd users and roles, but not their passwords. Set new passwords \
     on its Security tab.";
+const OTHER_CLUSTERS_USERS_WARNING: &str = "The cluster gets the etcd users and roles of the snapshot's cluster, but \
+    not their passwords. Set new passwords on its Security tab, or choose the snapshot's users (snapshot_users).";
 
 /// The additions to a plan that replaces a cluster's data.
 #[derive(Default)]
@@ -62,7 +64,23 @@ impl MergedAuth {
             // An unknown setting can be on.
             restored.auth.enabled = enabled.unwrap_or(true);
         }
-        Self { restored, change: AuthChange { users, enabled: decision.enabled, clear_passwords: false }, enabled }
+        let change =
+            AuthChange { users, enabled: decision.enabled, clear_passwords: false, clear_console_password: false };
+        Self { restored, change, enabled }
+    }
+
+    /// Keeps the logins of the snapshot's cluster from opening the restored one. A caller can ask for the passwords,
+    /// but not for the console's.
+    fn separate_from_source(&mut self, choice: AuthChoice) {
+        if self.change.users.is_some() || self.restored.as_ref().is_some_and(|restored| restored.auth.users.is_empty())
+        {
+            return;
+        }
+        self.change.clear_passwords = !choice.snapshot_users;
+        self.change.clear_console_password = choice.snapshot_users;
+        if let Some(restored) = &mut self.restored {
+            restored.root_password_hashes.retain(|name, _| choice.snapshot_users && name != CONSOLE_USER);
+        }
     }
 }
 
@@ -79,7 +97,12 @@ impl RestoredAuth {
         let read_current = Box::pin(CurrentAuth::read(planner, record, live, member_hosts));
         let (stored, current) = tokio::join!(planner.snapshots.snapshot_auth(snapshot), read_current);
         let current = current?;
-        let MergedAuth { restored, change, enabled } = MergedAuth::new(&current, stored, choice);
+        let mut merged = MergedAuth::new(&current, stored, choice);
+        // As in a restore to a new cluster, the target replaces a source that is no longer registered.
+        if snapshot.cluster.as_ref().is_some_and(|source| *source != record.id) {
+            merged.separate_from_source(choice);
+        }
+        let MergedAuth { restored, change, enabled } = merged;
 
         let keeps_login = change.users.is_some() && current.accepts_console;
         let mut planned =
@@ -90,6 +113,7 @@ impl RestoredAuth {
         } else if change.enabled == Some(true) {
             planned.warnings.insert(0, STAYS_ENABLED_WARNING.to_owned());
         }
+        planned.warnings.extend(change.clear_passwords.then(|| OTHER_CLUSTERS_USERS_WARNING.to_owned()));
         planned.state = match enabled {
             Some(true) => Some(AuthState::Enabled),
             _ => current.was_enabled.then_some(AuthState::Disabled),
@@ -288,4 +312,33 @@ async fn describe_login_change(stored: Option<SnapshotAuth>, access: Access) -> 
             "The console resets the etcd user {user} to the password that the console uses now, with the role root."
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
+
+    fn with_users(names: &[&str]) -> SnapshotAuth {
+        let users = names.iter().map(|name| EtcdUser { name: (*name).to_owned(), roles: vec![ROOT.to_owned()] });
+        SnapshotAuth { auth: EtcdAuth { users: users.collect(), ..EtcdAuth::default() }, ..SnapshotAuth::default() }
+    }
+
+    #[test]
+    fn passwords_of_another_cluster_are_cleared_unless_the_current_users_replace_them() {
+        let cleared = |current: &[&str], stored: Option<&[&str]>, snapshot_users: bool| {
+            let source = UserSource::SafetySnapshot { member: "a".into(), cluster: None };
+            let current = CurrentAuth { users: Some((source, with_users(current))), ..CurrentAuth::default() };
+            let choice = AuthChoice { snapshot_users, ..AuthChoice::default() };
+            let mut merged = MergedAuth::new(&current, stored.map(with_users), choice);
+            merged.separate_from_source(choice);
+            (merged.change.clear_passwords, merged.change.clear_console_password)
+        };
+        let source: Option<&[&str]> = Some(&["app", CONSOLE_USER]);
+        assert_eq!(cleared(&[], source, false), (true, false));
+        assert_eq!(cleared(&[], None, false), (true, false), "an unreadable snapshot can have users");
+        assert_eq!(cleared(&["own"], source, true), (false, true));
+        assert_eq!(cleared(&["own"], source, false), (false, false));
+        assert_eq!(cleared(&[], Some(&[]), false), (false, false));
+    }
 }
