@@ -69,7 +69,7 @@ calls! {
     admin fn check_snapshot(id: SnapshotId) -> snapshots::Snapshot;
 
     /// Deletes a snapshot and its related files. With `forget`, only its record is deleted.
-    admin fn delete_snapshot(id: SnapshotId, forget: bool) -> ();
+    admin fn delete_snapshot(id: SnapshotId, forget: bool, accepts_ca_loss: bool) -> ();
 
     /// Creates a schedule, or updates the schedule `id`.
     admin fn save_schedule(

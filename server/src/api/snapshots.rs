@@ -14,6 +14,7 @@ use http::{HeaderMap, Method, StatusCode};
 use quorate_core::SnapshotFilter;
 use quorate_core::permit::act;
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotBundle, SnapshotCursor, SnapshotState};
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::{ClusterId, Problem, Scope, SnapshotId, VaultId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -73,6 +74,8 @@ pub struct DeleteSnapshotQuery {
     #[serde(default)]
     #[param(value_type = Option<bool>)]
     pub forget: bool,
+    /// `ca_key` accepts the loss of a removed cluster's CA key, which is deleted with its last snapshot.
+    pub accept: Option<String>,
 }
 
 /// Backup status of a cluster.
@@ -153,17 +156,20 @@ pub async fn get_snapshot_bundle(
 /// Delete a snapshot
 ///
 /// Also deletes the snapshot's related files, such as its manifest. If the backup storage is unavailable, the snapshot
-/// is kept unless `forget` is set.
+/// is kept unless `forget` is set. Returns 409 if a CA key would be lost and `accept` does not name it.
 #[utoipa::path(delete, path = "/api/v1/snapshots/{id}", tag = "snapshots", params(("id" = SnapshotId, Path), DeleteSnapshotQuery),
     responses((status = 204)))]
 pub async fn delete_snapshot(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<SnapshotId>,
-    Params(DeleteSnapshotQuery { forget }): Params<DeleteSnapshotQuery>,
+    Params(DeleteSnapshotQuery { forget, accept }): Params<DeleteSnapshotQuery>,
 ) -> Result<StatusCode, ApiProblem> {
     let permit = state.console.auth.permit_snapshot::<act::ManageSnapshots>(&caller.0, &id).await?;
-    state.console.backups.delete_snapshot(&permit, &id, forget).await?;
+    if accept.as_deref().is_some_and(|name| name != CredentialLoss::CaKey.name()) {
+        return Err(Problem::field("accept", "Use ca_key").into());
+    }
+    state.console.backups.delete_snapshot(&permit, &id, forget, accept.is_some()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -103,9 +103,9 @@ impl Calls for RequestContext {
         Ok(self.console.backups.check_snapshot(&permit, &id).await?)
     }
 
-    async fn delete_snapshot(&self, id: SnapshotId, forget: bool) -> Result<(), Problem> {
+    async fn delete_snapshot(&self, id: SnapshotId, forget: bool, accepts_ca_loss: bool) -> Result<(), Problem> {
         let permit = self.authorize_snapshot::<act::ManageSnapshots>(&id).await?;
-        self.console.backups.delete_snapshot(&permit, &id, forget).await?;
+        self.console.backups.delete_snapshot(&permit, &id, forget, accepts_ca_loss).await?;
         Ok(())
     }
 

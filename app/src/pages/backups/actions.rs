@@ -13,6 +13,7 @@ use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{NewDrill, Snapshot, SnapshotState, Vault};
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::{Action, SnapshotId};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -324,9 +325,23 @@ impl SnapshotDialogs {
             let reason = self.deleting.with(|s| Some(s.as_ref()?.hold.as_ref()?.reason()))?;
             Some(text_note(Tone::Risk, format!("This snapshot has the {reason}.")))
         };
+        let accepts_ca_loss = RwSignal::new(false);
+        // An acceptance applies to one snapshot.
+        Effect::new(move |_| {
+            self.deleting.track();
+            accepts_ca_loss.set(false);
+        });
+        let loses_ca_key =
+            memo(move || task.problem.with(|p| p.as_ref().is_some_and(|p| p.message_for("accept").is_some())));
+        let ca_loss = move || {
+            let field = || {
+                view! { <CheckBox label={CredentialLoss::CaKey.label()} name="accept" value=accepts_ca_loss/> }.boxed()
+            };
+            loses_ca_key.get().then(field)
+        };
         let delete = task.callback_for_selected(self.deleting, move |deleted| async move {
             let record_only = self.record_only.get_untracked();
-            rpc::snapshots::delete_snapshot(deleted.id.clone(), record_only).await?;
+            rpc::snapshots::delete_snapshot(deleted.id.clone(), record_only, accepts_ca_loss.get_untracked()).await?;
             let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != deleted.id));
             self.toasts.show(if record_only {
                 "The snapshot was removed from the console. Its files were not deleted"
@@ -343,6 +358,7 @@ impl SnapshotDialogs {
                 <p>"The snapshot, its manifest and its configuration files are deleted from backup storage. This \
                  cannot be undone."</p>
                 <CheckBox label="The backup storage is permanently lost: remove the snapshot from the console only" name="forget" value=self.record_only/>
+                {ca_loss}
             </ConfirmDialog>
         }
         .boxed()

@@ -15,7 +15,7 @@ mod watchers;
 pub(crate) use crate::config::settings::smallest_quota;
 pub(crate) use crate::membership::disk::WAL_BYTES;
 pub(crate) use alarms::InheritedAlarms;
-pub(crate) use auth::RestoredAuth;
+pub(crate) use auth::{RestoredAuth, load_access};
 pub(crate) use member_checks::{member_list_check, unregistered_host_check, unusable_config_check};
 pub(crate) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 pub(crate) use v2::{V2Carry, v2_loss_check};

@@ -7,7 +7,7 @@ use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::pki::CaSlot;
-use quorate_domain::{ClusterId, SecretId, Timestamp};
+use quorate_domain::{ClusterId, SecretId, SnapshotId, Timestamp};
 use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";
@@ -61,6 +61,22 @@ impl Store {
         rows.iter()
             .map(|row| Ok((CertificateName::parse(&row.cell::<String>("name")?), row.cell("certificate")?)))
             .collect()
+    }
+
+    /// Whether only `snapshot` keeps the CA key of a cluster that was removed, but not uninstalled.
+    pub async fn is_last_snapshot_with_ca_key(&self, snapshot: &SnapshotId) -> Result<bool> {
+        let query = sqlx::query(
+            "SELECT 1 FROM snapshots s CROSS JOIN cluster_certificates c ON c.cluster = s.of_cluster
+             WHERE s.id = ?1 AND s.cluster IS NULL
+                 AND s.id = (SELECT group_concat(id) FROM snapshots WHERE of_cluster = s.of_cluster AND state = 'good'
+                     AND (discovered OR origin ->> 'from' <> 'continuous'))
+                 AND c.certificate NOT IN (SELECT certificate FROM cluster_certificates
+                     WHERE cluster IN (SELECT id FROM clusters))
+                 AND NOT EXISTS (SELECT 1 FROM operations o
+                     WHERE o.cluster = c.cluster AND o.kind = 'uninstall_cluster' AND o.state = 'done')
+             LIMIT 1",
+        );
+        Ok(self.reader().optional(query.bind(snapshot.as_str()), READ_ACTION).await?.is_some())
     }
 
     /// The other registered clusters that have one of the CAs of `cluster`.

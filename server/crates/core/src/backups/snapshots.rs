@@ -47,7 +47,7 @@ use crate::error::CoreError;
 use crate::permit::{ActionMarker, Permit, act};
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation};
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::{ClusterId, OperationId, ScheduleId, SnapshotId, Timestamp, VaultId};
+use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{SnapshotFilter, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -154,14 +154,22 @@ impl Backups {
     /// which is meant for a backup storage location that is permanently lost.
     ///
     /// Returns `Conflict` if the snapshot is protected, in progress, being read from S3 or needed by an unfinished
-    /// operation, or if its backup storage is missing.
+    /// operation, or if its backup storage is missing. A CA key goes with the snapshot only if `accepts_ca_loss`.
     pub async fn delete_snapshot(
         &self,
         permit: &Permit<act::ManageSnapshots>,
         id: &SnapshotId,
         record_only: bool,
+        accepts_ca_loss: bool,
     ) -> Result<(), CoreError> {
         let row = self.load_permitted_snapshot(permit, id).await?;
+        if !accepts_ca_loss && self.store.is_last_snapshot_with_ca_key(id).await? {
+            let title = format!("Only this snapshot keeps the CA key of the removed cluster {}", row.cluster_name);
+            let advice = "Without the key, the console could never renew that cluster's certificates. To delete both, \
+                accept the loss (accept=ca_key)";
+            let problem = Problem { kind: ProblemKind::Conflict, title, ..Problem::field("accept", advice) };
+            return Err(problem.with_detail(format!("{advice}.")).into());
+        }
         let draft = AuditDraft::by(permit.actor(), "snapshot.delete", &row.name);
         if !record_only {
             return self.delete_snapshot_and_files(&row, Some(draft)).await;

@@ -147,10 +147,10 @@ async fn protected_snapshot_can_be_deleted_only_after_its_protection_is_removed(
     let row = fixture.take_snapshot().await;
     let manage = fixture.permit().await;
     fixture.console.backups.protect_snapshot(&manage, &row.id, true).await.unwrap();
-    let rejected = fixture.console.backups.delete_snapshot(&manage, &row.id, false).await.map_err(Problem::from);
+    let rejected = fixture.console.backups.delete_snapshot(&manage, &row.id, false, false).await.map_err(Problem::from);
     assert!(rejected.is_err_and(|problem| problem.title.contains("protected")));
     fixture.console.backups.protect_snapshot(&manage, &row.id, false).await.unwrap();
-    fixture.console.backups.delete_snapshot(&manage, &row.id, false).await.unwrap();
+    fixture.console.backups.delete_snapshot(&manage, &row.id, false, false).await.unwrap();
     assert_eq!((fixture.files(), fixture.store.snapshot(&row.id).await.unwrap()), (Vec::new(), None));
     let vault = fixture.vault().await;
     assert_eq!((vault.used, vault.snapshots, vault.name.as_str()), (JsonU64(0), 0, "local"));

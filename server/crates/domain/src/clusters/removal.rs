@@ -31,7 +31,7 @@ impl CredentialLoss {
         ca_key.into_iter().chain(root_login).collect()
     }
 
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::CaKey => "ca_key",
             Self::RootLogin => "root_login",
@@ -52,7 +52,7 @@ impl CredentialLoss {
         }
     }
 
-    pub fn label(self) -> &'static str {
+    pub const fn label(self) -> &'static str {
         match self {
             Self::CaKey => "Accept the loss of the CA key",
             Self::RootLogin => "Accept the loss of the root login",

@@ -2,6 +2,7 @@
 
 use super::OperationKind as Kind;
 use super::plan::{Check, Verdict};
+use crate::clusters::removal::CredentialLoss;
 use serde_json::Value;
 
 /// The parameter that lists accepted checks by name. It is part of no kind's type, except for the kinds that take hosts
@@ -188,12 +189,19 @@ const ALL: &[Acceptance] = &[
     REPEATED_REVERT,
     WIDER_ACCESS,
     EARLIER_BACKUP,
+    Acceptance::of_loss(CredentialLoss::CaKey),
+    Acceptance::of_loss(CredentialLoss::RootLogin),
 ];
 
 impl Acceptance {
     /// An acceptance in the list [`ACCEPT`]. The planner only adds [`Self::failure`].
     const fn listed(kinds: &'static [Kind], check: &'static str, label: &'static str) -> Self {
         Self { kinds, check, verdict: Verdict::Fail, parameter: ACCEPT, label }
+    }
+
+    /// For an uninstall that leaves the cluster running.
+    pub const fn of_loss(loss: CredentialLoss) -> Self {
+        Self::listed(&[Kind::UninstallCluster], loss.name(), loss.label())
     }
 
     /// The acceptances that would change a plan of `kind` with these checks.

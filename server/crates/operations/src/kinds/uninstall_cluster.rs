@@ -12,16 +12,20 @@ use crate::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluste
 use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
+use crate::restoring::load_access;
 use crate::retire::Retirement;
 use crate::shell::command_line;
 use crate::steps::ReversibleActions;
 use crate::{membership, service};
 use futures::future::join_all;
 use quorate_domain::backups::continuous::log_expiry_note;
+use quorate_domain::clusters::quorum::quorum;
+use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::acceptance::Acceptance;
 use quorate_domain::operations::membership::UninstallParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::all_members_stop_text;
@@ -65,10 +69,32 @@ pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Resu
         let member_list = timeout(REQUEST_TIMEOUT, local_member_list(planner, &target, &member)).await.ok().flatten();
         UninstallHost { member, host, host_access, config, member_list }
     }));
-    let mut plan = build_plan(&record, &params, &member_hosts.await, &unregistered)?;
+    let member_hosts = member_hosts.await;
+    let mut plan = build_plan(&record, &params, &member_hosts, &unregistered)?;
+    // The credentials of a stopped cluster open nothing.
+    let not_stopped = unregistered.len() + member_hosts.iter().filter(|host| host.host_access.is_err()).count();
+    if not_stopped >= quorum(record.members.len()) {
+        plan.checks.extend(Box::pin(credential_checks(planner, &record)).await?);
+    }
     let expiry = planner.snapshots.log_expiry_after_removal(&record.id).await?;
     plan.notes.extend(expiry.map(|at| log_expiry_note(&at.to_utc_text())));
     Ok(plan)
+}
+
+/// Fails for each credential that only the console has.
+async fn credential_checks(planner: &Planner, record: &ClusterRecord) -> Result<Vec<Check>, PlanError> {
+    let has_ca_key =
+        planner.secrets.pki(&record.id).await.ok().is_none_or(|pki| pki.current.is_some() || pki.next.is_some());
+    let snapshots = planner.snapshots.usable_snapshots(&record.id).await?;
+    let history = planner.secrets.auth_history(&record.id).await?;
+    let access = load_access(planner, record.access.as_ref()).await;
+
+    let losses = CredentialLoss::find(has_ca_key, &snapshots, access.login().map(|(user, _)| user), &history);
+    let check = |loss: CredentialLoss| {
+        let message = "the cluster can keep running, because the plan cannot stop most of its members";
+        Acceptance::of_loss(loss).failure("", message, loss.message().trim_end_matches('.'))
+    };
+    Ok(losses.into_iter().map(check).collect())
 }
 
 /// `unregistered` names the members whose hosts are not registered.

@@ -286,7 +286,7 @@ fn new_login(access: SecretId) -> AuthCall {
     AuthCall::StoreLogin { access, user: CONSOLE_USER.to_owned() }
 }
 
-async fn load_access(planner: &Planner, id: Option<&SecretId>) -> Access {
+pub(crate) async fn load_access(planner: &Planner, id: Option<&SecretId>) -> Access {
     let Some(id) = id else { return Access::default() };
     planner.secrets.credentials(id).await.unwrap_or_default()
 }

@@ -225,7 +225,7 @@ impl Fixture {
     }
 
     pub async fn delete_snapshot(&self, id: &SnapshotId, record_only: bool) -> Result<(), Problem> {
-        Ok(self.console.backups.delete_snapshot(&self.permit().await, id, record_only).await?)
+        Ok(self.console.backups.delete_snapshot(&self.permit().await, id, record_only, false).await?)
     }
 
     pub async fn start_drill(&self, id: &SnapshotId, request: &NewDrill) -> Result<Drill, Problem> {
