@@ -209,6 +209,7 @@ pub(crate) fn commands_after<'a>(sheet: &'a str, intro: &str) -> &'a str {
 }
 
 /// Follows the recovery sheet until `offsite` has the file `snapshot.db`. Returns the sheet and the commands' output.
+/// The sheet uses only storage on another file system than the console's.
 pub(crate) async fn download_by_sheet(app: &App, offsite: &Path) -> (String, String) {
     let response = api(app).request(Method::GET, "/console/recovery-sheet").send().await;
     let sheet = response.expect("a response").text().await.expect("text");
@@ -223,7 +224,7 @@ pub(crate) async fn download_by_sheet(app: &App, offsite: &Path) -> (String, Str
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_sheet_selects_the_newest_data_instead_of_the_newest_file() {
     let (offsite, etcd, (_dir, app)) =
-        (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await, start_process(&[]).await);
+        (tempfile::tempdir_in("/dev/shm").unwrap(), EtcdCluster::start(1).await, start_process(&[]).await);
     let cluster = adopt(&app, "orders", &etcd).await;
     let storage = offsite.path().join("storage");
     let vault = app

@@ -25,7 +25,7 @@ async fn adopt(app: &App, name: &str, etcd: &EtcdCluster) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renamed_cluster_keeps_its_snapshots_and_silences_when_another_takes_its_name() {
-    let offsite = tempfile::tempdir().unwrap();
+    let offsite = tempfile::tempdir_in("/dev/shm").unwrap();
     let (old, new, (_dir, app)) = tokio::join!(EtcdCluster::start(1), EtcdCluster::start(1), start_process(&[]));
     let (first, second) = (adopt(&app, "orders", &old).await, adopt(&app, "restored", &new).await);
     let vault = add_storage(&app, offsite.path()).await;

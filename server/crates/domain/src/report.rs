@@ -166,6 +166,8 @@ pub struct ReportedStorage {
     pub encrypted: bool,
     /// Whether the storage is inside the console's data directory, and would be lost with it.
     pub in_data_directory: bool,
+    /// Whether the storage is on the file system of the data directory or of `/`, and would be lost with the machine.
+    pub on_console_disk: bool,
 }
 
 /// The version of an etcd member or a Patroni node.

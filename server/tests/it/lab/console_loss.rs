@@ -54,7 +54,7 @@ async fn soak_backup_that_predates_a_replacement_lists_the_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_storage_alone_survives_the_loss_of_the_console_and_all_hosts() {
-    let (offsite, cluster) = (tempfile::tempdir().unwrap(), LabCluster::with_members(3).await);
+    let (offsite, cluster) = (tempfile::tempdir_in("/dev/shm").unwrap(), LabCluster::with_members(3).await);
     cluster.exec(0, "etcdctl put kept yes").await;
     let vault = add_storage(&cluster.env.app, offsite.path()).await;
     let snapshot = take_snapshot(&cluster.env.app, &cluster.id, Some(&vault)).await;

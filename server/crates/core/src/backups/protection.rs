@@ -61,7 +61,7 @@ impl Backups {
         !matches!(location, VaultLocation::Local { directory } if Path::new(directory).starts_with(&self.config.data_dir))
     }
 
-    pub(super) async fn is_on_console_disk(&self, location: &VaultLocation) -> bool {
+    pub(crate) async fn is_on_console_disk(&self, location: &VaultLocation) -> bool {
         let VaultLocation::Local { directory } = location else { return false };
         !self.is_outside_data_directory(location)
             || self.own_machine.has_on_its_disk(directory, &self.config.data_dir).await

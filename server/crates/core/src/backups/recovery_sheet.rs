@@ -11,7 +11,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::shell::quote;
 use quorate_store::SnapshotFilter;
 
-const NO_BACKUP: &str = "WARNING: No console backup is in storage outside the data directory. Enable console backups under\n\
+const NO_BACKUP: &str = "WARNING: No console backup is in storage outside the console's disk. Enable console backups under\n\
     Settings, and download this sheet again.\n";
 const NO_CLUSTER: &str = "\nThe console has no cluster yet. Download this sheet again after you add one.\n";
 /// The manifests of more clusters would take too long to download.
@@ -24,7 +24,7 @@ impl Backups {
         let mut external = Vec::new();
         for row in self.store.vaults().await? {
             let (recipients, vault) = (self.stored_recipients(&row).await?, row.vault);
-            let is_external = self.is_outside_data_directory(&vault.location);
+            let is_external = !self.is_on_console_disk(&vault.location).await;
             let note = if is_external { "" } else { " (lost with the console's machine)" };
             locations += &format!("- {:?}: {}{note}\n", vault.name, location_arguments(&vault.location));
             if is_external {
@@ -197,9 +197,7 @@ fn cluster_section(
         Some((snapshot, vault)) => {
             format!("When this sheet was written, its latest snapshot was {} in {:?}.\n", snapshot.name, vault.name)
         }
-        None => {
-            "When this sheet was written, it had no restorable snapshot outside the console's data directory.\n".into()
-        }
+        None => "When this sheet was written, it had no restorable snapshot outside the console's disk.\n".into(),
     };
 
     let restore = if cluster.version >= Version::FIRST_WITH_REVISION_BUMP {

@@ -191,12 +191,16 @@ impl Console {
         };
         let vaults = self.backups.vaults(&viewer).await?;
         let local = self.backups.data_directory_vaults(&vaults);
-        report.storage.extend(vaults.into_iter().map(|vault| ReportedStorage {
-            encrypted: vault.recipient.is_some(),
-            in_data_directory: local.contains(&vault.id),
-            id: vault.id,
-            name: vault.name,
-        }));
+        for vault in vaults {
+            let on_console_disk = self.backups.is_on_console_disk(&vault.location).await;
+            report.storage.push(ReportedStorage {
+                encrypted: vault.recipient.is_some(),
+                in_data_directory: local.contains(&vault.id),
+                on_console_disk,
+                id: vault.id,
+                name: vault.name,
+            });
+        }
 
         let own = self.backups.console_backups(&viewer).await?;
         (report.console_backups, report.console_backup_schedule) = (Some(own.health), own.schedule);

@@ -51,6 +51,13 @@ async fn directory_beside_the_data_directory_protects_nothing() {
     backups.back_up_console_if_changed().await.unwrap();
     assert!(backups.console_backups(&fixture.global_permit().await).await.unwrap().health.last_good.is_some());
     assert!(has_console_finding(&fixture, FindingCode::ConsoleUnprotected).await);
+
+    let sheet = backups.recovery_sheet(&fixture.global_permit().await).await.unwrap();
+    assert_eq!(sheet.matches("(lost with the console's machine)").count(), 2, "{sheet}");
+    assert!(sheet.contains("WARNING: No console backup") && sheet.contains("no restorable snapshot"), "{sheet}");
+    let report = fixture.console.report(&fixture.global_permit().await).await.unwrap();
+    let reported = report.storage.iter().find(|storage| storage.id == beside).unwrap();
+    assert!(reported.on_console_disk && !reported.in_data_directory);
     fixture.console.stop().await;
 }
 

@@ -146,7 +146,7 @@ impl Report {
     fn destination(&self, id: &VaultId) -> String {
         let Some(storage) = self.storage.iter().find(|storage| storage.id == *id) else { return id.to_string() };
         let encryption = if storage.encrypted { "encrypted" } else { "not encrypted" };
-        format!("{} ({encryption}{})", storage.name, text_if(storage.in_data_directory, ", on the console's disk"))
+        format!("{} ({encryption}{})", storage.name, text_if(storage.on_console_disk, ", on the console's disk"))
     }
 
     fn backup_rows(&self) -> Vec<[String; 5]> {
