@@ -136,6 +136,20 @@ impl LocalDir {
         Ok(())
     }
 
+    /// An immutable file also refuses to be opened for writing, which changes nothing.
+    pub(crate) fn undeletable_files(&self) -> Result<Vec<String>, VaultError> {
+        const EPERM: i32 = 1;
+        let is_locked = |error: io::Error| error.raw_os_error() == Some(EPERM);
+        let is_undeletable = |path: &Path| {
+            path.is_dir() || (path.is_file() && OpenOptions::new().write(true).open(path).is_err_and(is_locked))
+        };
+
+        let entries =
+            fs::read_dir(&self.0).map_err(|error| VaultError::from_io(&self.0, "list the directory", &error))?;
+        let found = entries.flatten().filter(|entry| is_undeletable(&entry.path()));
+        Ok(found.filter_map(|entry| entry.file_name().into_string().ok()).collect())
+    }
+
     pub(crate) fn delete(&self, name: &str) -> Result<(), VaultError> {
         remove_if_exists(&self.path_of(name))?;
         self.sync()

@@ -345,6 +345,14 @@ impl Vault {
         }
     }
 
+    /// The names whose deletion is known to fail. A bucket permits deletion for a whole prefix, so it reports none.
+    pub async fn undeletable_files(&self) -> Result<Vec<String>, VaultError> {
+        match &self.backend {
+            Backend::Local(dir) => self.run_blocking(dir, LocalDir::undeletable_files).await,
+            Backend::S3(_) => Ok(Vec::new()),
+        }
+    }
+
     /// Like [`Self::delete`], but leaves the file to the bucket's lifecycle rules if the deletion is denied.
     pub async fn delete_if_permitted(&self, name: &str) -> Result<(), VaultError> {
         match self.delete(name).await {

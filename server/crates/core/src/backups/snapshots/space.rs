@@ -5,7 +5,7 @@ use super::take::{SnapshotRequest, SnapshotStartError};
 use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use quorate_disk::{DiskSpace, with_headroom};
-use quorate_domain::backups::continuous::UnattachedLog;
+use quorate_domain::backups::continuous::{SegmentInfo, UnattachedLog};
 use quorate_domain::backups::snapshots::{Keep, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::unattended::Work;
@@ -113,12 +113,16 @@ impl Backups {
 
     /// After a failed deletion, this continues only if the other files still free enough space.
     async fn reclaim(&self, vault: &VaultId, need: Need<'_>, max_used: u64) -> Result<(), CoreError> {
-        let mut tried = Vec::new();
+        let (mut tried, mut is_probed) = (Vec::new(), false);
         while self.used_above(vault, max_used).await? > 0 {
             let mut files = self.reclaimable(vault, need).await?;
             files.exclude(&tried);
             if files.bytes() < self.used_above(vault, max_used).await? {
                 break;
+            }
+            if !is_probed {
+                (tried, is_probed) = (self.undeletable(vault, &files).await?, true);
+                continue;
             }
             match self.delete_in_order(vault, files, max_used).await? {
                 Some(id) => tried.push(id),
@@ -126,6 +130,31 @@ impl Backups {
             }
         }
         Ok(())
+    }
+
+    /// The IDs of those `files` whose deletion would fail, perhaps only after others have been deleted.
+    async fn undeletable(&self, vault: &VaultId, files: &Reclaimable) -> Result<Vec<String>, CoreError> {
+        // In storage that cannot be listed, the first deletion fails too.
+        let Ok(storage) = self.available_storage(vault).await else { return Ok(Vec::new()) };
+        let names = storage.undeletable_files().await.unwrap_or_default();
+        let segments = Vec::from_iter(names.iter().filter_map(|name| SegmentInfo::parse(name, 0)));
+        let is_locked = |timeline: &TimelineId| segments.iter().any(|segment| segment.timeline == *timeline);
+
+        let snapshots = files.snapshots.iter().filter(|(_, row)| names.contains(&row.name));
+        let mut ids = Vec::from_iter(snapshots.map(|(_, row)| row.id.to_string()));
+        let unattached = self.store.unattached_timelines(Some(vault)).await?;
+        for log in &files.removed_logs {
+            if unattached.iter().any(|timeline| timeline.is_same_log(log) && is_locked(&timeline.id)) {
+                ids.push(log.id.to_string());
+            }
+        }
+        for log in &files.logs {
+            let timelines = self.store.log_segment_timelines(&log.cluster).await?;
+            if timelines.iter().any(is_locked) || log.old_bases.iter().any(|base| names.contains(&base.name)) {
+                ids.push(log.cluster.to_string());
+            }
+        }
+        Ok(ids)
     }
 
     /// Stops early with the ID of a log, cluster or snapshot if the remaining files must be counted again without it.

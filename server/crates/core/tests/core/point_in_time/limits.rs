@@ -139,3 +139,28 @@ async fn nothing_yields_to_a_snapshot_that_needs_the_space_of_undeletable_segmen
     fixture.take_snapshot().await;
     fixture.console.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_yields_if_only_the_last_of_the_needed_files_is_undeletable() {
+    let fixture = continuous_backup_fixture().await;
+    fixture.pitr_put_large(1).await;
+    let fixture = cause_gap(fixture).await;
+    let last = fixture.pitr_put_large(2).await;
+    fixture.pitr_wait_for_counts().await;
+    let (size, windows) = (fixture.wait_for_database_size().await, fixture.pitr_windows().await);
+    // The old timeline with its base snapshot is not enough.
+    let shortfall = fixture.rows().await[1].bytes.0 + 3 * LARGE_BYTES as u64 / 2;
+    fixture.set_vault_size_limit(fixture.vault().await.used.0 + size - shortfall).await;
+    fixture.console.backups.scan_vault(&fixture.permit().await, &fixture.vault().await.id).await.unwrap();
+
+    let (segments, revision) = (segment_files(&fixture.vault_dir()), format!("_{last:020}_"));
+    let segment = segments.iter().find(|path| path.to_string_lossy().contains(&revision)).unwrap();
+    std::fs::remove_file(segment).unwrap();
+    std::fs::create_dir(segment).unwrap();
+    assert!(fixture.start_snapshot().await.unwrap_err().title.contains("size limit"));
+    assert_eq!((fixture.pitr_windows().await, fixture.rows().await.len()), (windows, 2));
+
+    std::fs::remove_dir(segment).unwrap();
+    fixture.take_snapshot().await;
+    fixture.console.stop().await;
+}
