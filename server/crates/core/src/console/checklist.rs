@@ -5,6 +5,7 @@ use crate::console::Console;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::checklist::Checklist;
+use quorate_domain::clusters::live::LiveMessage;
 
 #[quorate_macros::boxed_futures]
 impl Console {
@@ -40,6 +41,7 @@ impl Console {
         tx.confirm_master_key_saved(&self.store).await?;
         AuditDraft::by(permit.actor(), "checklist.confirm", "master key").write(&mut tx, self.now()).await?;
         tx.commit().await?;
+        self.backups.publish(LiveMessage::ConsoleBackups);
         Ok(())
     }
 }

@@ -51,6 +51,11 @@ impl Directives {
 }
 
 impl MemberConfig {
+    #[cfg(test)]
+    pub(crate) fn from_unit(text: &str) -> Self {
+        super::tests::member(&[("/etc/systemd/system/etcd.service", text)])
+    }
+
     pub(crate) fn directives(&self) -> Directives {
         let mut all = Directives::default();
         for ConfigFile { path, text, role, .. } in &self.files {

@@ -7,7 +7,7 @@ use crate::proven::FileSet;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::monitoring::diagnosis::EtcdProcess;
-use quorate_domain::operations::revert::access::widened_settings;
+use quorate_domain::operations::revert::access::{widened_directives, widened_settings};
 use std::collections::BTreeMap;
 
 const WORLD_READABLE: u32 = 0o004;
@@ -70,6 +70,10 @@ pub(crate) fn widened_access(
         _ => present.unwrap_or(after).settings().clone(),
     };
     let mut widened = widened_settings(&settings, after.settings(), &member.record.peer_url);
+    let directives = |config: &MemberConfig| -> Settings {
+        config.directives().directives.into_iter().map(|(name, (value, _))| (name, value)).collect()
+    };
+    widened.extend(widened_directives(&directives(present.unwrap_or(after)), &directives(after)));
 
     let own = FileSet::of(member).unwrap_or_default();
     let others = members.iter().filter(|other| other.record.name != member.record.name);
@@ -135,5 +139,15 @@ mod tests {
         };
         assert_eq!(widened(&loose), ["client-cert-auth would be less strict"]);
         assert!(widened(&strict).is_empty());
+    }
+
+    #[test]
+    fn unit_directives_are_compared_too() {
+        let mut members = stopped_members();
+        let filtered = MemberConfig::from_unit("[Service]\nExecStart=/usr/bin/etcd\nIPAddressDeny=any\n");
+        members[0].host.as_mut().unwrap().config = Some(filtered);
+        let after = MemberConfig::from_unit("[Service]\nExecStart=/usr/bin/etcd\n");
+        let widened = widened_access(&members[0], &members, (&after, &FileSet::default()), &CaFiles::default(), NOW);
+        assert_eq!(widened, ["IPAddressDeny would be less strict"]);
     }
 }

@@ -117,6 +117,28 @@ pub fn widened_settings(present: &Settings, after: &Settings, peer_url: &str) ->
     widened
 }
 
+/// Like [`widened_settings`], for the directives of a systemd unit that filter its traffic. Entries are compared as text.
+pub fn widened_directives(present: &Settings, after: &Settings) -> Vec<String> {
+    let entries = |directives: &Settings, name: &str| -> BTreeSet<String> {
+        directives.get(name).into_iter().flat_map(|list| list.split_whitespace()).map(str::to_owned).collect()
+    };
+    let loses = |name: &str| !entries(present, name).is_subset(&entries(after, name));
+    let gains = |name: &str| !entries(after, name).is_subset(&entries(present, name));
+    let is_set = |name: &str| !entries(present, name).is_empty();
+
+    let interfaces = "RestrictNetworkInterfaces";
+    let loosened = [
+        ("IPAddressDeny", loses("IPAddressDeny") && !entries(after, "IPAddressDeny").contains("any")),
+        // It only makes exceptions to the denied addresses.
+        ("IPAddressAllow", is_set("IPAddressDeny") && gains("IPAddressAllow")),
+        ("IPIngressFilterPath", loses("IPIngressFilterPath")),
+        // With `~`, it lists the denied interfaces, so any change can admit more.
+        (interfaces, is_set(interfaces) && (loses(interfaces) || gains(interfaces))),
+    ];
+    let loosened = loosened.into_iter().filter(|(_, is_loosened)| *is_loosened);
+    loosened.map(|(name, _)| format!("{name} would be less strict")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -155,6 +177,30 @@ mod tests {
             assert!(widened(strict, loose).starts_with(expected), "{strict} to {loose}: {}", widened(strict, loose));
             assert_eq!(widened(loose, strict), "", "{loose} to {strict}");
         }
+    }
+
+    #[test]
+    fn removing_a_traffic_filter_from_the_unit_widens_access() {
+        let widened = |present: &str, after: &str| {
+            let [present, after] = [present, after].map(|text| -> Settings {
+                let pairs = text.split_terminator(';').map(|pair| pair.split_once('=').unwrap());
+                pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+            });
+            widened_directives(&present, &after).join("; ")
+        };
+        let peers = "IPAddressDeny=any;IPAddressAllow=10.0.0.1";
+        for (strict, loose, expected) in [
+            (peers, "", "IPAddressDeny"),
+            (peers, "IPAddressDeny=any;IPAddressAllow=10.0.0.1 10.0.0.2", "IPAddressAllow"),
+            ("IPAddressDeny=10.0.0.8 10.0.0.9", "IPAddressDeny=10.0.0.9", "IPAddressDeny"),
+            ("IPAddressDeny=any", "IPAddressDeny=10.0.0.9", "IPAddressDeny"),
+            ("IPIngressFilterPath=/sys/fs/bpf/etcd", "", "IPIngressFilterPath"),
+            ("RestrictNetworkInterfaces=eth1", "", "RestrictNetworkInterfaces"),
+        ] {
+            assert_eq!(widened(strict, loose), format!("{expected} would be less strict"));
+            assert_eq!(widened(loose, strict), "", "{loose} to {strict}");
+        }
+        assert_eq!(widened("IPAddressAllow=10.0.0.1;MemoryMax=1M", "IPAddressAllow=any"), "");
     }
 
     #[test]
