@@ -222,6 +222,7 @@ fn ordinary_routes() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(schedules::take_over_snapshots))
         .routes(routes!(console::enable_console_backups))
         .routes(routes!(console::confirm_console_restore))
+        .routes(routes!(console::confirm_master_key_saved))
         .routes(routes!(console::get_recovery_sheet))
         .routes(routes!(console::accept_cluster_changes))
         .routes(routes!(certificates::retire_client_certificate))

@@ -99,6 +99,16 @@ pub async fn accept_cluster_changes(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Confirm a copy of the master key
+///
+/// Ends the finding `backup_key_unsaved` for the master key. Returns 409 while a generated age identity is not saved.
+#[utoipa::path(post, path = "/api/v1/console/confirm-master-key", tag = "console", responses((status = 204)))]
+pub async fn confirm_master_key_saved(State(state): State<AppState>, caller: Caller) -> Result<StatusCode, ApiProblem> {
+    let permit = caller.permit::<act::ManageHosts>(&state.console).await?;
+    state.console.confirm_master_key_saved(&permit).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// Confirm that the old console is gone
 ///
 /// A restored console locks and reboots no host before this call, because it cannot see the old console's locks.

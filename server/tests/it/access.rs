@@ -203,6 +203,7 @@ fn access_table() -> Vec<AccessRule> {
         row("take_over_snapshots", "POST /clusters/c-none/snapshots/take-over", Admin),
         row("enable_console_backups", "POST /console/backups/enable", Admin),
         row("confirm_console_restore", "POST /console/confirm-restore", Admin),
+        row("confirm_master_key_saved", "POST /console/confirm-master-key", Admin),
         row("get_recovery_sheet", "GET /console/recovery-sheet", Admin),
         row("accept_cluster_changes", "POST /clusters/c-none/accept-changes", Admin),
         row("retire_client_certificate", "DELETE /clusters/c-none/client-certificates/x", Admin),

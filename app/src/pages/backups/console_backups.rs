@@ -70,7 +70,33 @@ impl LiveConsoleBackups {
             let text = format!("No copy outside the data directory: {}.", lost.get());
             view! { <div class="attention-line"><span>{text}</span>{enable_console_backups_button()}</div> }.boxed()
         };
-        view! { {move || status_list(&lines.get())}{move || (!lost.read().is_empty()).then(warning)} }.into_any()
+        view! {
+            {move || status_list(&lines.get())}
+            {move || (!lost.read().is_empty()).then(warning)}
+            {self.master_key_reminder()}
+        }
+        .into_any()
+    }
+
+    fn master_key_reminder(self) -> AnyView {
+        let (task, can_confirm) = (RequestTask::new(), Session::get().can(Action::ManageHosts));
+        let is_due = memo(move || can_confirm && self.0.with(|backups| backups.master_key_unsaved));
+        let confirm = task.callback(move || async move {
+            rpc::checklist::confirm_master_key_saved().await?;
+            self.reload();
+            Ok(())
+        });
+        let line = move || {
+            view! {
+                <div class="attention-line">
+                    <span>"These backups cannot be restored without master.key. Copy it to another machine."</span>
+                    <Button label="Mark as saved" busy=task.busy on_press=confirm/>
+                </div>
+                <ProblemBox problem=task.problem/>
+            }
+            .boxed()
+        };
+        view! { {move || is_due.get().then(line)} }.into_any()
     }
 }
 

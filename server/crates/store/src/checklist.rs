@@ -18,7 +18,7 @@ impl Store {
         if self.setting::<bool>(DISMISSED_SETTING).await?.is_some() {
             return Ok(None);
         }
-        let saved_key = self.setting::<String>(SAVED_KEY_SETTING).await?;
+        let is_key_saved = self.is_master_key_saved().await?;
         let query = sqlx::query(
             "SELECT EXISTS (SELECT 1 FROM hosts) AS hosts, EXISTS (SELECT 1 FROM clusters) AS cluster,
                  EXISTS (SELECT 1 FROM snapshots WHERE state = 'good') AS snapshot,
@@ -37,8 +37,12 @@ impl Store {
             remote_backups: row.cell("remote_backups")?,
             console_backups: false,
             channel: row.cell("channel")?,
-            master_key: saved_key.as_deref() == Some(self.key_id()) && !row.cell::<bool>("identity_unsaved")?,
+            master_key: is_key_saved && !row.cell::<bool>("identity_unsaved")?,
         }))
+    }
+
+    pub async fn is_master_key_saved(&self) -> Result<bool> {
+        Ok(self.setting::<String>(SAVED_KEY_SETTING).await?.as_deref() == Some(self.key_id()))
     }
 }
 

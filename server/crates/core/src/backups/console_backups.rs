@@ -65,7 +65,8 @@ impl Backups {
         let last_finished = backups.iter().find(|backup| backup.state != SnapshotState::Taking);
         let health = ConsoleBackupHealth::new(schedule.as_ref(), last_good.as_ref(), last_finished);
         let unprotected = self.unprotected().unwrap_or_default().descriptions();
-        Ok(ConsoleBackups { schedule, health, backups, unprotected, restored: self.restored().await? })
+        let (restored, master_key_unsaved) = (self.restored().await?, self.is_master_key_unsaved().await?);
+        Ok(ConsoleBackups { schedule, health, backups, restored, unprotected, master_key_unsaved })
     }
 
     /// Sets the schedule for console backups, and takes a backup if it is enabled. The next run is calculated from the current time.

@@ -150,14 +150,24 @@ impl Backups {
         self.run_console_backup(self.vault_row(vault).await?, actor, draft, Trigger::Change).await.map(drop)
     }
 
-    pub(super) async fn update_unprotected(&self, assets: BTreeMap<String, Asset>) -> Result<(), CoreError> {
+    /// The assets in the console backups that would survive its disk.
+    async fn copied_assets(&self) -> Result<Fingerprints, CoreError> {
         let mut copied = self.backed_up(None).await?;
         for vault in self.external_vaults().await? {
             if !self.is_on_console_disk(&vault.location).await {
                 copied.extend(self.backed_up(Some(&vault.id)).await?);
             }
         }
+        Ok(copied)
+    }
 
+    /// Until a console backup would survive the console's disk, a copy of the master key opens nothing.
+    pub(crate) async fn is_master_key_unsaved(&self) -> Result<bool, CoreError> {
+        Ok(!self.store.is_master_key_saved().await? && !self.copied_assets().await?.is_empty())
+    }
+
+    pub(super) async fn update_unprotected(&self, assets: BTreeMap<String, Asset>) -> Result<(), CoreError> {
+        let copied = self.copied_assets().await?;
         let mut unprotected = Unprotected::default();
         for (_, asset) in assets.into_iter().filter(|(fingerprint, _)| !copied.contains(fingerprint)) {
             *unprotected.0.entry(asset).or_default() += 1;

@@ -6,7 +6,7 @@ use crate::error::CoreError;
 use quorate_domain::monitoring::findings::{
     FAILED_RENEWAL_MILLIS, Finding, Protections, Thresholds, client_certificate_finding, console_behind_finding,
     failed_renewal_finding, server_certificate_finding, token_expiry_finding, unavailable_storage_finding,
-    unsaved_key_finding,
+    unsaved_key_finding, unsaved_master_key_finding,
 };
 use quorate_domain::{ClusterId, Timestamp};
 use std::collections::HashMap;
@@ -53,6 +53,7 @@ impl Monitoring {
         }
         let unsaved = self.store.vaults_with_unsaved_identity().await?;
         records.storage_findings.extend(unsaved.iter().map(|name| unsaved_key_finding(name)));
+        records.storage_findings.extend(self.backups.is_master_key_unsaved().await?.then(unsaved_master_key_finding));
         records.losses = self.read_losses().await?;
         records.auto_reclaim = self.operations.auto_reclaim_findings().await?;
         records.lost_protections = self.store.lost_protections().await?;

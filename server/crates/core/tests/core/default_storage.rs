@@ -62,6 +62,22 @@ async fn directory_beside_the_data_directory_protects_nothing() {
 }
 
 #[tokio::test]
+async fn unsaved_master_key_is_a_warning_once_a_console_backup_would_survive_the_disk() {
+    let fixture = Fixture::without_cluster().await;
+    let (_dir, offsite) = add_directory(&fixture, Path::new("/dev/shm")).await;
+    assert!(!has_console_finding(&fixture, FindingCode::BackupKeyUnsaved).await);
+
+    let backups = &fixture.console.backups;
+    backups.protect_console(&fixture.global_permit().await, Some(&offsite)).await.unwrap();
+    backups.back_up_console_if_changed().await.unwrap();
+    assert!(has_console_finding(&fixture, FindingCode::BackupKeyUnsaved).await);
+
+    fixture.console.confirm_master_key_saved(&fixture.global_permit().await).await.unwrap();
+    assert!(!has_console_finding(&fixture, FindingCode::BackupKeyUnsaved).await);
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
 async fn backups_go_to_the_default_storage_once_it_is_chosen() {
     let fixture = Fixture::with_data(1, 0).await;
     let (backups, local) = (&fixture.console.backups, fixture.vault().await.id);

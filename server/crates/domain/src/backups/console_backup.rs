@@ -208,6 +208,9 @@ pub struct ConsoleBackups {
     /// The data without a copy outside the data directory, such as `1 CA key`.
     #[serde(default)]
     pub unprotected: Vec<String>,
+    /// A backup outside the console's disk needs the master key, and nobody has confirmed a copy of that key.
+    #[serde(default)]
+    pub master_key_unsaved: bool,
 }
 
 #[cfg(test)]

@@ -52,6 +52,13 @@ pub fn unsaved_key_finding(storage: &str) -> Finding {
         .with_advice("Choose Save keys on the Backups page, and keep the keys on another machine.")
 }
 
+pub fn unsaved_master_key_finding() -> Finding {
+    let problem = "Nobody has confirmed a copy of the master key. Without it, no console backup can be restored.";
+    Finding::new(Code::BackupKeyUnsaved, Severity::Warning, problem)
+        .with_subject("master.key")
+        .with_advice("Copy master.key to another machine, and choose Mark as saved on the Backups page.")
+}
+
 pub fn unavailable_storage_finding(name: &str, problem: &str) -> Finding {
     let evidence = format!("Its backups cannot be restored. {}.", problem.trim_end_matches('.'));
     Finding::new(Code::StorageUnavailable, Severity::Warning, evidence).with_subject(name)
