@@ -139,6 +139,10 @@ mod tests {
         };
         let weekly = Retention { weekly: 9, ..KEEP_NONE };
         assert_eq!(retained_indexes(weekly, &days(1, 15), MONDAY_MILLIS), [6, 13, 14]);
+
+        // Each 365 days apart, so all are in November.
+        let monthly = Retention { monthly: 9, ..KEEP_NONE };
+        assert_eq!(retained_indexes(monthly, &days(365, 3), MONDAY_MILLIS), [0, 1, 2]);
     }
 
     proptest! {
