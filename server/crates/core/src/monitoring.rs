@@ -20,6 +20,7 @@ mod readers;
 mod readiness;
 mod records;
 mod silences;
+mod unused_hosts;
 
 use crate::audit::{Audit, AuditDraft};
 use crate::auth::Auth;
@@ -60,6 +61,7 @@ area! {
         console_disk: watch::Sender<ConsoleDisk>,
         uncompacted: watch::Sender<compaction::Uncompacted>,
         probes: watch::Sender<readiness::Probes>,
+        rejected_logins: watch::Sender<Vec<unused_hosts::RejectedLogin>>,
         records: watch::Sender<Arc<records::Records>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
@@ -92,6 +94,7 @@ impl Monitoring {
         self.jobs.every("findings", EVALUATE_INTERVAL, self, |service| async move { service.evaluate().await });
         self.start_heartbeat_job();
         self.start_disk_jobs();
+        self.start_unused_host_job();
     }
 
     async fn read_backup_status(&self) -> Result<(), CoreError> {

@@ -246,6 +246,7 @@ impl Monitoring {
         findings.extend(self.console_disk.borrow().finding());
         findings.extend(self.clusters.clock_record().finding());
         findings.extend_from_slice(&records.storage_findings);
+        findings.extend_from_slice(&records.host_findings);
         findings.extend_from_slice(&records.expiry_findings);
         // The clusters show the same finding as advice, so that a fleet sends only one alert.
         findings.extend(old_releases.filter(|old| {

@@ -21,6 +21,7 @@ pub(super) struct Records {
     auto_reclaim: Vec<(ClusterId, Finding)>,
     pub losses: super::losses::StoredLosses,
     pub storage_findings: Vec<Finding>,
+    pub host_findings: Vec<Finding>,
     pub expiry_findings: Vec<Finding>,
 }
 
@@ -54,6 +55,7 @@ impl Monitoring {
         let unsaved = self.store.vaults_with_unsaved_identity().await?;
         records.storage_findings.extend(unsaved.iter().map(|name| unsaved_key_finding(name)));
         records.storage_findings.extend(self.backups.is_master_key_unsaved().await?.then(unsaved_master_key_finding));
+        records.host_findings = self.unused_host_findings().await?;
         records.losses = self.read_losses().await?;
         records.auto_reclaim = self.operations.auto_reclaim_findings().await?;
         records.lost_protections = self.store.lost_protections().await?;

@@ -2,8 +2,9 @@
 
 use crate::support::{Fixture, expect_problem};
 use quorate_core::act;
-use quorate_domain::fixtures;
-use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::hosts::{Contact, HostSummary, Trust};
+use quorate_domain::monitoring::findings::FindingCode;
+use quorate_domain::{HostId, Timestamp, fixtures};
 use std::net::TcpListener;
 
 #[tokio::test]
@@ -23,5 +24,37 @@ async fn trusting_a_host_without_offered_keys_is_rejected() {
     let problem = expect_problem(problem);
     let message = problem.message_for("fingerprints").unwrap();
     assert!(message.contains("has not offered any host keys"), "{message}");
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn blocked_host_without_a_member_is_a_warning_if_it_has_worked_before() {
+    let fixture = Fixture::without_cluster().await;
+    let host = |n: u8, facts| HostSummary {
+        id: HostId::from_random([n; 10]),
+        name: format!("spare{n}"),
+        address: format!("127.0.0.{n}"),
+        trust: Trust::Changed { pinned: Vec::new(), offered: Vec::new() },
+        contact: Contact::Never,
+        facts,
+        ..fixtures::host()
+    };
+    let (known, new) = (host(1, Some(fixtures::host_facts())), host(2, None));
+    for host in [&known, &new] {
+        fixture.commit(async |tx| tx.insert_host(host).await).await;
+    }
+
+    let monitoring = &fixture.console.monitoring;
+    let reported = async || -> Vec<String> {
+        monitoring.refresh().await.unwrap();
+        let findings = monitoring.findings(&fixture.global_permit().await);
+        let logins = findings.iter().filter(|status| status.finding.code == FindingCode::HostLoginFailed);
+        logins.map(|status| status.finding.title()).collect()
+    };
+    monitoring.check_unused_hosts().await.unwrap();
+    assert_eq!(reported().await, ["Login to host failed: spare1"]);
+
+    fixture.commit(async |tx| tx.set_host_contact(&known.id, &Contact::Ok { at: Timestamp(1) }).await).await;
+    assert!(reported().await.is_empty());
     fixture.console.stop().await;
 }

@@ -41,7 +41,7 @@ mod tests;
 
 pub use console::{
     console_behind_finding, failed_console_backup_finding, failing_channel_finding, unavailable_storage_finding,
-    unprotected_console_finding, unsaved_key_finding, unsaved_master_key_finding,
+    unprotected_console_finding, unsaved_key_finding, unsaved_master_key_finding, unused_host_finding,
 };
 pub use console_disk::{ConsoleDisk, unverified_snapshot_finding};
 pub use culprits::culprit_findings;

@@ -59,6 +59,13 @@ pub fn unsaved_master_key_finding() -> Finding {
         .with_advice("Copy master.key to another machine, and choose Mark as saved on the Backups page.")
 }
 
+pub fn unused_host_finding(host: &str, error: &str) -> Finding {
+    let problem = format!("The console can no longer use the host {host}: {}.", error.trim_end_matches('.'));
+    Finding::new(Code::HostLoginFailed, Severity::Warning, problem)
+        .with_subject(host)
+        .with_advice("Restore the console's access and choose Check now on the host's page, or remove the host.")
+}
+
 pub fn unavailable_storage_finding(name: &str, problem: &str) -> Finding {
     let evidence = format!("Its backups cannot be restored. {}.", problem.trim_end_matches('.'));
     Finding::new(Code::StorageUnavailable, Severity::Warning, evidence).with_subject(name)

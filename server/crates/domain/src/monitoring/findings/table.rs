@@ -237,7 +237,8 @@ findings! {
         ["All members required TLS or certificates, and a member no longer does", "Warning", "Restore the settings"];
     HostLoginFailed = "host_login_failed", "Login to host failed", "hosts#connection-state",
         from(Inspection).planned().dismissible().delays(120, 10),
-        ["SSH or sudo fails on the host of a working member", "Warning", "Restore the console's access"];
+        ["SSH or sudo fails on the host of a working member, or a host without a member rejects the console",
+         "Warning", "Restore the console's access"];
     BackupFailed = "backup_failed", "Snapshot failed", "backups#take-a-snapshot",
         from(Backups).delays(3, 3),
         ["The latest snapshot failed", "Warning; critical once a snapshot is overdue", ""];
