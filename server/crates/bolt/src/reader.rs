@@ -4,7 +4,7 @@ use crate::HEAD_BYTES;
 use crate::head::newest_meta;
 use crate::page::{BRANCH_PAGE_FLAG, BUCKET_FLAG, Bucket, LEAF_PAGE_FLAG, Meta, Page, Value};
 use crate::tree::MAX_DEPTH;
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 
 /// Receives a key, its flags and its value. Returns whether to continue.
 type Visitor<'a> = dyn FnMut(&[u8], u32, &[u8]) -> io::Result<bool> + 'a;
@@ -16,6 +16,8 @@ pub struct Reader<R> {
     pub(crate) buckets: Vec<(Vec<u8>, Vec<u8>)>,
     /// The number of pages that the current scan may still read, which ends the scan of a tree with a cycle.
     remaining_page_reads: u64,
+    /// Marks the pages that were read. Empty unless free pages are being erased.
+    is_used: Vec<bool>,
 }
 
 fn corruption_error() -> io::Error {
@@ -30,7 +32,8 @@ impl<R: Read + Seek> Reader<R> {
         file.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
         let fits = |meta: &Meta| meta.page_size >= 512 && meta.page_count.saturating_mul(meta.page_size) <= length;
         let meta = newest_meta(&head).filter(fits).ok_or_else(corruption_error)?;
-        let mut reader = Self { file, meta, buckets: Vec::new(), remaining_page_reads: meta.page_count };
+        let (buckets, is_used) = Default::default();
+        let mut reader = Self { file, meta, buckets, remaining_page_reads: meta.page_count, is_used };
         let (root, mut buckets) = (reader.page(meta.root)?, Vec::new());
         reader.walk(Page(&root), 0, &mut |name, flags, header| {
             if flags & BUCKET_FLAG == 0 {
@@ -97,6 +100,31 @@ impl<R: Read + Seek> Reader<R> {
         }
         bytes.resize((overflow + 1) * page_size as usize, 0);
         self.file.read_exact(&mut bytes[page_size as usize..])?;
+        if let Some(pages) = self.is_used.get_mut(id as usize..=id as usize + overflow) {
+            pages.fill(true);
+        }
         Ok(bytes)
+    }
+}
+
+impl<F: Read + Write + Seek> Reader<F> {
+    /// Overwrites the pages that no bucket uses, because they still have replaced entries. The database must have no
+    /// freelist, as after `Writer::append`.
+    pub fn erase_free_pages(mut self) -> io::Result<()> {
+        let Meta { page_size, page_count, root, .. } = self.meta;
+        (self.is_used, self.remaining_page_reads) = (vec![false; page_count as usize], page_count);
+        let root = self.page(root)?;
+        self.walk(Page(&root), 0, &mut |_, _, _| Ok(true))?;
+        for bucket in self.buckets() {
+            self.scan(&bucket, |_, _| Ok(true))?;
+        }
+
+        let zeros = vec![0; page_size as usize];
+        // The first two are the meta pages.
+        for id in (2..page_count).filter(|id| !self.is_used[*id as usize]) {
+            self.file.seek(SeekFrom::Start(id * page_size))?;
+            self.file.write_all(&zeros)?;
+        }
+        Ok(())
     }
 }

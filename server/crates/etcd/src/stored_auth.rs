@@ -78,7 +78,11 @@ pub struct AuthBuckets {
 
 impl AuthBuckets {
     pub fn read(database: &Path) -> io::Result<Self> {
-        let mut reader = Reader::open(File::open(database)?)?;
+        Self::from_file(&File::open(database)?)
+    }
+
+    fn from_file(database: &File) -> io::Result<Self> {
+        let mut reader = Reader::open(database)?;
         let mut read = |bucket| entries(&mut reader, bucket);
         Ok(Self { settings: read(SETTINGS_BUCKET)?, users: read(USERS_BUCKET)?, roles: read(ROLES_BUCKET)? })
     }
@@ -136,7 +140,7 @@ pub fn replace(database: &Path, current: Option<AuthBuckets>, enabled: Option<bo
     settings.insert(REVISION_KEY.to_vec(), revision.to_be_bytes().to_vec());
     settings.extend(enabled.map(|enabled| (ENABLED_KEY.to_vec(), vec![u8::from(enabled)])));
     let AuthBuckets { users, roles, .. } = current.unwrap_or(stored);
-    write(database, &[(SETTINGS_BUCKET, settings), (USERS_BUCKET, users), (ROLES_BUCKET, roles)])
+    write(&open(database)?, &[(SETTINGS_BUCKET, settings), (USERS_BUCKET, users), (ROLES_BUCKET, roles)])
 }
 
 /// Removes the password of every user, or `only` of one. No password matches an empty hash, and etcd can set a new one.
@@ -145,7 +149,7 @@ pub fn clear_passwords(database: &Path, only: Option<&str>) -> io::Result<()> {
     for (_, value) in users.iter_mut().filter(|(name, _)| only.is_none_or(|only| only.as_bytes() == name.as_slice())) {
         *value = User { password_hash: Vec::new(), ..User::decode(&**value)? }.encode_to_vec();
     }
-    write(database, &[(USERS_BUCKET, users)])
+    write(&open(database)?, &[(USERS_BUCKET, users)])
 }
 
 /// Whether `user` has this password and the role `root`.
@@ -182,7 +186,7 @@ pub fn disable(database: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn entries(reader: &mut Reader<File>, bucket: &[u8]) -> io::Result<Entries> {
+fn entries(reader: &mut Reader<&File>, bucket: &[u8]) -> io::Result<Entries> {
     let mut entries = BTreeMap::new();
     reader.scan(bucket, |key, value| {
         entries.insert(key.to_vec(), value.to_vec());
@@ -191,22 +195,33 @@ fn entries(reader: &mut Reader<File>, bucket: &[u8]) -> io::Result<Entries> {
     Ok(entries)
 }
 
-fn put(database: &Path, bucket: &[u8], key: &[u8], value: Vec<u8>) -> io::Result<()> {
-    let mut entries = entries(&mut Reader::open(File::open(database)?)?, bucket)?;
-    entries.insert(key.to_vec(), value);
-    write(database, &[(bucket, entries)])
+fn open(database: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).open(database)
 }
 
-/// Replaces buckets, and ends the file with a new etcd checksum.
-fn write(database: &Path, buckets: &[(&[u8], Entries)]) -> io::Result<()> {
-    let mut writer = Writer::append(Reader::open(File::options().read(true).write(true).open(database)?)?)?;
+fn put(database: &Path, bucket: &[u8], key: &[u8], value: Vec<u8>) -> io::Result<()> {
+    let file = open(database)?;
+    let mut entries = entries(&mut Reader::open(&file)?, bucket)?;
+    entries.insert(key.to_vec(), value);
+    write(&file, &[(bucket, entries)])
+}
+
+/// Replaces buckets, and ends the file with a new etcd checksum. The hash of a replaced password is erased.
+fn write(file: &File, buckets: &[(&[u8], Entries)]) -> io::Result<()> {
+    let mut reader = Reader::open(file)?;
+    let stored_users = entries(&mut reader, USERS_BUCKET)?;
+    let mut writer = Writer::append(reader)?;
     for (bucket, entries) in buckets {
         entries.iter().try_for_each(|(key, value)| writer.put(key, value))?;
         writer.end_bucket(bucket)?;
     }
-    let mut file = writer.finish()?;
+    writer.finish()?;
 
+    let replaces_users = |users: &Entries| stored_users.iter().any(|(name, user)| users.get(name) != Some(user));
+    if buckets.iter().any(|(bucket, users)| *bucket == USERS_BUCKET && replaces_users(users)) {
+        Reader::open(file)?.erase_free_pages()?;
+    }
     file.set_len(file.metadata()?.len() / SECTOR_BYTES * SECTOR_BYTES)?;
-    append_checksum(&mut file)?;
+    append_checksum(file)?;
     file.sync_all()
 }

@@ -31,8 +31,10 @@ async fn etcd_rejects_a_cleared_password_and_accepts_a_new_one() {
         || stored_auth::accepts_root_login(&stored_auth::read(file.path()).unwrap(), &source.user, &source.password);
     stored_auth::clear_passwords(file.path(), Some(&console.user)).unwrap();
     assert!(has_password(), "only the named user loses its password");
+    let hash = stored_auth::read(file.path()).unwrap().password_hashes.remove(&source.user).unwrap();
     stored_auth::clear_passwords(file.path(), None).unwrap();
     assert!(!has_password());
+    assert!(!std::fs::read(file.path()).unwrap().windows(hash.len()).any(|bytes| bytes == hash), "in a free page");
     stored_auth::ensure_root_login(file.path(), &console.user, &console.password).unwrap();
     let token = etcd.token().to_owned();
     etcd.member_mut(0).restore(file.path(), &token, &[]);

@@ -303,6 +303,9 @@ async fn describe_login_change(stored: Option<SnapshotAuth>, access: Access) -> 
     if stored.auth.user(&user).is_none() {
         return Some(format!("The console adds its etcd user {user}, with the role root, to the restored data."));
     }
+    if access.login().is_none() {
+        return Some(format!("The console resets the etcd user {user} to a new password, with the role root."));
+    }
 
     let check =
         move || access.login().is_some_and(|(user, password)| stored_auth::accepts_root_login(&stored, user, password));
