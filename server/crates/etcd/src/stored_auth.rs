@@ -143,6 +143,15 @@ pub fn replace(database: &Path, current: Option<AuthBuckets>, enabled: Option<bo
     write(&open(database)?, &[(SETTINGS_BUCKET, settings), (USERS_BUCKET, users), (ROLES_BUCKET, roles)])
 }
 
+/// Gives `database` the users, roles and setting of `other`, if those have changed more often.
+pub fn take_if_newer(database: &File, other: &File) -> io::Result<()> {
+    let other = AuthBuckets::from_file(other)?;
+    if other.revision() <= AuthBuckets::from_file(database)?.revision() {
+        return Ok(());
+    }
+    write(database, &[(SETTINGS_BUCKET, other.settings), (USERS_BUCKET, other.users), (ROLES_BUCKET, other.roles)])
+}
+
 /// Removes the password of every user, or `only` of one. No password matches an empty hash, and etcd can set a new one.
 pub fn clear_passwords(database: &Path, only: Option<&str>) -> io::Result<()> {
     let mut users = AuthBuckets::read(database)?.users;

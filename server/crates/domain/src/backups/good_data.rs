@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 
 /// What a snapshot that was built from the log lacks, apart from later writes.
 pub const LOG_OMISSIONS: &str =
-    "The continuous backup has no leases without keys, and only the etcd users and roles of its base snapshot.";
+    "The continuous backup has no leases without keys, and only the etcd users and roles of the last snapshot.";
 
 /// A revision sample comes from the last poll, so its revision can be this much older than its time.
 const SAMPLE_DELAY_MILLIS: u64 = 60_000;
@@ -96,6 +96,17 @@ impl Catalog {
         let newest = sources.first().map(|source| source.at);
         let is_before_restore = self.restores.0.iter().any(|restore| Some(restore.ended_at) > newest);
         GoodData { sources, is_before_loss: loss.is_some(), is_before_restore }
+    }
+
+    /// The last snapshot that was taken after `base` while `timeline` was recorded, up to `revision`.
+    pub fn last_snapshot_after(&self, base: &Snapshot, timeline: &TimelineId, revision: u64) -> Option<&Snapshot> {
+        // A new history reuses the revisions, so the time has to agree too.
+        let end = self.windows.iter().rfind(|window| window.timeline == *timeline)?.to_time;
+        self.snapshots.iter().find(|row| {
+            let is_between =
+                (base.at..=end).contains(&row.at) && (base.revision..=Some(JsonU64(revision))).contains(&row.revision);
+            row.id != base.id && is_between && row.origin.is_from_member() && row.unusable_reason().is_none()
+        })
     }
 
     /// The good end of `window`. If more was recorded than can be read, that end is a second source, with a problem.

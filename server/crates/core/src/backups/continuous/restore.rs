@@ -11,6 +11,7 @@ use quorate_domain::audit::AuditOutcome;
 use quorate_domain::backups::continuous::PointInTimeRequest;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, StoragePurpose};
 use quorate_domain::{ClusterId, Problem, ProblemKind};
+use quorate_etcd::stored_auth;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -64,7 +65,18 @@ impl Backups {
         let mut history = self.open_history(cluster, &source, None, revision).await?;
         let file = self.scratch_file()?;
         let built = run_blocking(move || history.build(revision, &file).map(|guessed| (file, guessed))).await;
-        let (file, guessed) = built.map_err(|error| history_error(&source.base, &error))?;
+        let (mut file, guessed) = built.map_err(|error| history_error(&source.base, &error))?;
+
+        // The log has no users, so a password that was replaced after the base would work again.
+        if let Some(later) = self.last_snapshot_with_users(cluster, &source, revision).await? {
+            match self.fetch_to_scratch_file(&later.id).await {
+                Ok(other) => {
+                    let merged = run_blocking(move || stored_auth::take_if_newer(&file, &other).map(|()| file));
+                    file = merged.await.map_err(|error| history_error(&later, &error))?;
+                }
+                Err(error) => tracing::warn!(snapshot = %later.id, error = chain(&error), "cannot read newer users"),
+            }
+        }
 
         let origin = SnapshotOrigin::PointInTime { guessed_lease_ttls: u32::try_from(guessed).ok() };
         let detail = format!("revision {revision}, from {}", source.base.name);
@@ -74,6 +86,20 @@ impl Backups {
             None => AuditDraft::by_console(BUILD_ACTION, name).detail(&detail),
         };
         self.store_built_snapshot(destinations, &source.base, file, (label, origin), draft).await
+    }
+
+    /// The last snapshot between the base of `source` and `revision`, unless it is known to have no users.
+    async fn last_snapshot_with_users(
+        &self,
+        cluster: &ClusterId,
+        source: &HistorySource,
+        revision: u64,
+    ) -> Result<Option<Snapshot>, CoreError> {
+        let Some(timeline) = &source.timeline else { return Ok(None) };
+        let catalog = self.catalog(cluster).await?;
+        let Some(last) = catalog.last_snapshot_after(&source.base, timeline, revision) else { return Ok(None) };
+        let has_users = self.store.snapshot_auth(&last.id).await?.is_none_or(|stored| !stored.auth.users.is_empty());
+        Ok(has_users.then(|| last.clone()))
     }
 
     async fn find_point_in_time_source(

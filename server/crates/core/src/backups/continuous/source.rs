@@ -223,12 +223,16 @@ impl Backups {
     }
 
     pub(super) async fn open_snapshot_history(&self, id: &SnapshotId) -> Result<History, CoreError> {
-        let (snapshot, path) = (self.snapshot_row(id).await?, self.scratch_path());
+        let snapshot = self.snapshot_row(id).await?;
+        let (base, spool) = (self.fetch_to_scratch_file(id).await?, self.scratch_file()?);
+        run_blocking(move || History::open(base, spool)).await.map_err(|error| history_error(&snapshot, &error))
+    }
+
+    pub(super) async fn fetch_to_scratch_file(&self, id: &SnapshotId) -> Result<File, CoreError> {
+        let path = self.scratch_path();
         self.fetch_snapshot(id, &path).await.map_err(|error| CoreError::conflict(error.to_string()))?;
-        let base = File::open(&path);
-        fs::remove_file(&path).map_err(scratch_error)?;
-        let spool = self.scratch_file()?;
-        run_blocking(move || History::open(base?, spool)).await.map_err(|error| history_error(&snapshot, &error))
+        let file = File::open(&path);
+        fs::remove_file(&path).and(file).map_err(scratch_error)
     }
 
     /// Creates a file without a name, so that its space is freed when it is closed.

@@ -9,6 +9,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::plan::{PlanView, Verdict};
 use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment};
+use quorate_etcd::stored_auth;
 use quorate_testkit::etcd::VERSION;
 use serde_json::{Value, json};
 
@@ -53,6 +54,22 @@ async fn fix_of_a_loss_has_every_recorded_write() {
     let file = fixture.vault_dir().join(&built.name);
     restore(&mut fixture.etcd, VERSION, &file, &[]).await;
     assert_eq!(keyspace_at(&fixture.etcd.client(0), 0).await, intact);
+}
+
+#[tokio::test]
+async fn fix_of_a_loss_has_the_users_of_the_last_snapshot_before_it() {
+    let mut fixture = continuous_backup_fixture().await;
+    let password_hash = |file| stored_auth::read(file).unwrap().password_hashes.remove("app");
+    fixture.etcd.client(0).add_user("app", &"after the base".into()).await.unwrap();
+    let later = fixture.vault_dir().join(fixture.take_snapshot().await.name);
+    fixture.pitr_put_and_wait("/app/b", "after the snapshot").await;
+
+    let fix = lose_data(&mut fixture).await;
+    let built = snapshot_of(&fixture, &plan(&fixture, &fix).await).await;
+    assert_eq!(built.revision, Some(JsonU64(3)));
+    let built = fixture.vault_dir().join(built.name);
+    assert_eq!(password_hash(&built), Some(password_hash(&later).unwrap()));
+    fixture.console.stop().await;
 }
 
 #[tokio::test]
