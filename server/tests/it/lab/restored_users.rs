@@ -67,6 +67,26 @@ async fn soak_restore_with_the_snapshots_users_and_revert_bring_back_every_passw
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_user_that_was_created_after_a_loss_does_not_replace_the_earlier_users() {
+    let cluster = LabCluster::with_hosts(1, 1).await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+    set_password(&cluster, "app", "first").await;
+    cluster.assert_console_can_write("/kept").await;
+    let snapshot = cluster.take_verified_snapshot_id().await;
+
+    let etcdctl = format!("etcdctl --endpoints=http://{}:2379", cluster.host(0).address);
+    let wipe = "systemctl stop etcd; rm -r /var/lib/etcd/member
+        sed -i '/^initial-cluster-state/s/existing/new/' /etc/etcd/etcd.conf; systemctl start etcd";
+    cluster.exec(0, &format!("{wipe}; {etcdctl} user add stranger:own")).await;
+    cluster.wait_for_finding(|finding| finding["code"] == "data_lost").await;
+
+    restore(&cluster, &snapshot, json!({}), &["removed: stranger.", "come back: app"]).await;
+    for (login, works) in [("app:first", true), ("stranger:own", false), ("", false)] {
+        assert_eq!(cluster.can_write(login, "/a").await, works, "{login}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_revert_notices_a_password_that_was_changed_outside_the_console() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.run("set_authentication", cluster.auth_params(true)).await;

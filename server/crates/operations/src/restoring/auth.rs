@@ -55,7 +55,8 @@ struct MergedAuth {
 impl MergedAuth {
     fn new(current: &CurrentAuth, stored: Option<SnapshotAuth>, choice: AuthChoice) -> Self {
         let in_snapshot = stored.as_ref().map(|stored| &stored.auth);
-        let decision = choice.decide(current.was_enabled, current.auth(), in_snapshot);
+        let decision =
+            choice.decide(current.was_enabled, current.auth().filter(|_| !current.follows_loss), in_snapshot);
         let enabled = decision.enabled.or(in_snapshot.map(|auth| auth.enabled));
 
         let (users, kept) = current.users.clone().filter(|_| decision.keeps_current_users).unzip();
@@ -94,7 +95,7 @@ impl RestoredAuth {
         snapshot: &Snapshot,
         choice: AuthChoice,
     ) -> Result<Self, PlanError> {
-        let read_current = Box::pin(CurrentAuth::read(planner, record, live, member_hosts));
+        let read_current = Box::pin(CurrentAuth::read(planner, record, live, member_hosts, Some(snapshot)));
         let (stored, current) = tokio::join!(planner.snapshots.snapshot_auth(snapshot), read_current);
         let current = current?;
         let mut merged = MergedAuth::new(&current, stored, choice);
@@ -133,7 +134,7 @@ impl RestoredAuth {
         stored: Option<SnapshotAuth>,
         accepts_disabling: bool,
     ) -> Result<Self, PlanError> {
-        let current = Box::pin(CurrentAuth::read(planner, record, Some(live), member_hosts)).await?;
+        let current = Box::pin(CurrentAuth::read(planner, record, Some(live), member_hosts, None)).await?;
         let current = Box::pin(current.with_password_hashes(planner, member_hosts)).await;
         let enabled = stored.as_ref().map(|stored| stored.auth.enabled);
 
@@ -224,7 +225,7 @@ impl RestoredAuth {
         if let Some(source) = source {
             // The hosts of a lost site would delay the plan, so only etcd is asked.
             let live = live_status(planner, source).await;
-            current = Box::pin(CurrentAuth::read(planner, source, Some(&live), &[])).await?;
+            current = Box::pin(CurrentAuth::read(planner, source, Some(&live), &[], Some(snapshot))).await?;
         }
         let stored = planner.snapshots.snapshot_auth(snapshot).await;
         let choice =

@@ -4,9 +4,11 @@ use crate::context::Planner;
 use crate::effect::{ClusterTarget, UserSource};
 use crate::error::PlanError;
 use crate::restoring::inspect::{LiveStatus, MemberHost};
+use crate::restoring::source;
 use crate::survivor;
 use futures::future::join_all;
 use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::auth::EtcdAuth;
 use quorate_domain::etcd::restored_auth::{AuthState, SnapshotAuth};
@@ -19,6 +21,8 @@ pub(super) struct CurrentAuth {
     pub users: Option<(UserSource, SnapshotAuth)>,
     /// Authentication is on, or was on when the cluster last had its data.
     pub was_enabled: bool,
+    /// The cluster has lost its data since the snapshot, so any client may have created these users.
+    pub follows_loss: bool,
     /// The console has just used the cluster as `root`, with authentication on.
     pub accepts_console: bool,
     pub password_changes: BTreeMap<String, Timestamp>,
@@ -30,7 +34,10 @@ impl CurrentAuth {
         record: &ClusterRecord,
         live: Option<&LiveStatus>,
         member_hosts: &[MemberHost],
+        snapshot: Option<&Snapshot>,
     ) -> Result<Self, PlanError> {
+        let follows_loss = snapshot.is_some_and(|snapshot| !snapshot.after_loss)
+            && source::catalog(planner, &record.id).await?.lost_histories().next().is_some();
         let from_api = read_from_api(planner, record, live).await;
         let accepts_console = from_api.as_ref().is_some_and(|(_, users)| users.auth.enabled);
         let users = if from_api.is_some() { from_api } else { read_from_hosts(planner, member_hosts).await };
@@ -38,13 +45,14 @@ impl CurrentAuth {
         let history = planner.secrets.auth_history(&record.id).await?;
         let has_login = super::load_access(planner, record.access.as_ref()).await.login().is_some();
         let was_enabled = match (&users, history.state) {
-            (Some((_, users)), _) if !users.auth.users.is_empty() => users.auth.enabled,
+            (Some((_, users)), _) if users.auth.enabled => true,
+            (Some((_, users)), _) if !follows_loss && !users.auth.users.is_empty() => false,
             (_, Some(state)) => state == AuthState::Enabled,
             // The cluster may have lost its data, or may never have needed the login.
             (Some(_), None) => has_login && is_enabled_in_last_snapshot(planner, record).await,
             (None, None) => has_login,
         };
-        Ok(Self { users, was_enabled, accepts_console, password_changes: history.password_changes })
+        Ok(Self { users, was_enabled, follows_loss, accepts_console, password_changes: history.password_changes })
     }
 
     /// etcd's API returns no hashes.
@@ -94,8 +102,8 @@ async fn read_from_hosts(planner: &Planner, member_hosts: &[MemberHost]) -> Opti
 
 async fn is_enabled_in_last_snapshot(planner: &Planner, record: &ClusterRecord) -> bool {
     let snapshots = planner.snapshots.usable_snapshots(&record.id).await.unwrap_or_default();
-    let has_keys = snapshots.iter().find(|snapshot| snapshot.content.as_ref().is_none_or(|content| content.keys.0 > 0));
-    match has_keys {
+    let has_keys = |snapshot: &Snapshot| snapshot.content.as_ref().is_none_or(|content| content.keys.0 > 0);
+    match snapshots.iter().find(|snapshot| !snapshot.after_loss && has_keys(snapshot)) {
         Some(snapshot) => planner.snapshots.snapshot_auth(snapshot).await.is_none_or(|stored| stored.auth.enabled),
         None => false,
     }
