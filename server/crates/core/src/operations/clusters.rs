@@ -114,6 +114,10 @@ impl Operations {
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;
         let losses = self.credential_losses(permit).await?;
         let names = Vec::from_iter(losses.iter().map(|loss| loss.name())).join(",");
+        let is_accepted = losses.iter().all(|loss| accepted.contains(loss));
+        if is_accepted {
+            self.backups.keep_recorded_writes(id).await?;
+        }
         let mut tx = self.store.begin().await?;
         if tx.cluster_notes(id).await?.two_person_rule {
             let title = format!("The two-person rule is enabled for {}; disable it first", record.name);
@@ -121,7 +125,7 @@ impl Operations {
                 .with_detail("Removing the cluster from the console and adopting it again would bypass the rule.")
                 .into());
         }
-        if losses.iter().any(|loss| !accepted.contains(loss)) {
+        if !is_accepted {
             let title = format!("Removing {} would delete credentials that only the console has", record.name);
             let messages = Vec::from_iter(losses.iter().map(|loss| loss.message())).join(" ");
             let detail = format!("{messages} To remove the cluster anyway, accept the loss (accept={names}).");

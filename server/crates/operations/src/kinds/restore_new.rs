@@ -211,7 +211,9 @@ fn isolation_check(target: &ClusterTarget, install: &InstallParams, existing_clu
     match existing_clusters.iter().find(shares_token_or_peer_url) {
         Some(other) => {
             let message = format!("{} already uses this token or one of these peer URLs", other.name);
-            Check::new("apart", "", Verdict::Fail, message, "Choose other hosts or ports, and omit the token")
+            let advice = "Choose other hosts or ports, and omit the token. To rebuild a lost cluster at its own \
+                addresses, choose Recover cluster on its page (rescue_cluster)";
+            Check::new("apart", "", Verdict::Fail, message, advice)
         }
         None => Check::new("apart", "", Verdict::Pass, "no other cluster uses this token or these peer URLs", ""),
     }

@@ -6,8 +6,9 @@ use crate::permit::{Permit, act};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use quorate_domain::backups::continuous::PointInTimeRequest;
-use quorate_domain::backups::good_data::{Catalog, GoodData};
+use quorate_domain::backups::good_data::{Catalog, GoodData, GoodSource};
 use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::clusters::HealthLevel;
 use quorate_domain::clusters::expected::Expected;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
@@ -50,6 +51,32 @@ impl Backups {
             losses: losses.into_iter().map(|(loss, _)| loss).collect(),
             samples: self.store.revision_samples(cluster).await?,
         })
+    }
+
+    /// Saves the end of the log as a snapshot, unless the cluster is healthy. Only a registered cluster's log can be
+    /// restored, so call this before a removal. A log that cannot be built does not prevent the removal.
+    pub(crate) async fn keep_recorded_writes(&self, cluster: &ClusterId) -> Result<(), CoreError> {
+        if self.clusters.latest_view(cluster).is_ok_and(|view| view.health_reason().level() == HealthLevel::Healthy) {
+            return Ok(());
+        }
+        let newest = self.catalog(cluster).await?.good_data().sources.into_iter().find(|row| row.problem.is_none());
+        let Some(GoodSource { timeline: Some(timeline), revision, .. }) = newest else { return Ok(()) };
+        let Err(reason) = self.recorded_snapshot(cluster, &timeline, revision).await else { return Ok(()) };
+
+        let shared = self.shared(cluster);
+        if shared
+            .recorded_snapshot
+            .lock()
+            .await
+            .as_ref()
+            .is_some_and(|build| build.result.clone().now_or_never().is_none())
+        {
+            return Err(CoreError::conflict(
+                "The last recorded writes are being saved as a snapshot; try again in a minute",
+            ));
+        }
+        tracing::warn!(%cluster, reason, "cannot save the last recorded writes of a cluster that is being removed");
+        Ok(())
     }
 
     /// Returns the snapshot of a recorded revision, or why there is none yet.

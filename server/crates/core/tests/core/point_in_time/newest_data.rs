@@ -10,6 +10,7 @@ use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::plan::{PlanView, Verdict};
 use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment};
 use quorate_etcd::stored_auth;
+use quorate_store::SnapshotFilter;
 use quorate_testkit::etcd::VERSION;
 use serde_json::{Value, json};
 
@@ -69,6 +70,18 @@ async fn fix_of_a_loss_has_the_users_of_the_last_snapshot_before_it() {
     assert_eq!(built.revision, Some(JsonU64(3)));
     let built = fixture.vault_dir().join(built.name);
     assert_eq!(password_hash(&built), Some(password_hash(&later).unwrap()));
+    fixture.console.stop().await;
+}
+
+#[tokio::test]
+async fn removal_of_a_lost_cluster_keeps_its_recorded_writes_as_a_snapshot() {
+    let mut fixture = continuous_backup_fixture().await;
+    fixture.pitr_put_and_wait("/app/b", "after the base").await;
+    lose_data(&mut fixture).await;
+    fixture.console.operations.remove_cluster(&fixture.permit().await, &[]).await.unwrap();
+
+    let rows = fixture.store.snapshots(&SnapshotFilter::default(), u32::MAX).await.unwrap();
+    assert!(rows.iter().any(|row| row.is_good() && row.revision == Some(JsonU64(3))), "{rows:?}");
     fixture.console.stop().await;
 }
 
