@@ -4,6 +4,7 @@
 
 mod certificates;
 mod host;
+mod quorum;
 mod survey;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -21,7 +22,6 @@ use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use crate::steps::{ReversibleActions, start_marker, start_marker_path};
 use host::Directories;
 use quorate_domain::clusters::config::quota_bytes;
-use quorate_domain::clusters::quorum::quorum;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::operations::OperationKind;
@@ -111,7 +111,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertChangeParams) -> R
 fn build_plan(
     mut context: PlanningContext,
     mut members: Vec<InspectedMember>,
-    Surveyed { reverts, refusals, voting }: Surveyed,
+    Surveyed { reverts, refusals, voting, roles }: Surveyed,
     params: &RevertChangeParams,
 ) -> Result<Plan, PlanError> {
     let (reverts, unchanged): (Vec<Revert>, Vec<Revert>) = reverts.into_iter().partition(|one| !one.paths.is_empty());
@@ -156,7 +156,7 @@ fn build_plan(
             }
             None => {
                 let restart = unguarded_restart(&context, member);
-                ([Vec::new(), Vec::new(), restart], up.len() <= quorum(context.record.members.len()))
+                ([Vec::new(), Vec::new(), restart], !roles.tolerates_a_restart(|name| up.contains(name)))
             }
         };
         plan.steps.extend(restart_step(member, revert, restart, params));

@@ -2,6 +2,7 @@
 
 use super::certificates::TlsCase;
 use super::host::{self, Directories, ask};
+use super::quorum::Roles;
 use super::{Refusal, Revert, marker_name};
 use crate::config::{MemberConfig, Reversal};
 use crate::diagnosis::InspectedMember;
@@ -14,8 +15,7 @@ use crate::steps::HOST_DIR;
 use crate::survivor;
 use futures::future::join_all;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::MemberView;
-use quorate_domain::clusters::quorum::quorum;
+use quorate_domain::clusters::{MemberRole, MemberView};
 use quorate_domain::etcd::conf::OVERRIDE_DROP_IN;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::{NextStartConfig, pending_settings};
@@ -51,6 +51,7 @@ pub(super) struct Surveyed {
     pub refusals: Vec<(String, Refusal)>,
     /// The members that may be part of a quorum now.
     pub voting: Vec<String>,
+    pub roles: Roles,
 }
 
 #[derive(Clone, Copy)]
@@ -100,8 +101,11 @@ impl Survey<'_> {
             }
         }
 
-        let membership = Box::pin(self.membership(&found)).await;
-        let voting = self.voting(&found, membership.as_ref().ok());
+        let (membership, learners) = Box::pin(self.membership(&found)).await;
+        let names = membership.iter().flat_map(|(_, members)| members).map(|member| member.name.clone());
+        let (learners, voters) = names.partition(|name| learners.contains(name));
+        let roles = Roles { voters, learners };
+        let voting = self.voting(&found, membership.as_ref().ok(), &roles);
         let files: Vec<(&String, FileSet)> = found.iter().map(|one| (one.name(), future_files(one, &voting))).collect();
         let mut reverts = Vec::new();
         for one in &found {
@@ -116,7 +120,7 @@ impl Survey<'_> {
                 Err(refusal) => refusals.push((one.name().clone(), refusal)),
             }
         }
-        Surveyed { reverts, refusals, voting }
+        Surveyed { reverts, refusals, voting, roles }
     }
 
     /// The set to which each selected member returns.
@@ -223,32 +227,44 @@ impl Survey<'_> {
         Ok(Some(Found { member, host, present, revert, directories, data, other_data }))
     }
 
-    /// The cluster's own answer counts only if it comes from the members' data. Otherwise their databases decide.
-    async fn membership(&self, found: &[Found<'_>]) -> Result<Membership, Reason> {
+    /// The cluster's own answer counts only if it comes from the members' data. Otherwise their databases decide. Also
+    /// returns the names of the learners.
+    async fn membership(&self, found: &[Found<'_>]) -> (Result<Membership, Reason>, Vec<String>) {
+        let mut learners = Vec::new();
         let observed = self.context.observation.as_ref().ok().map(|observation| {
-            let members = self.context.members.iter().map(|member| Listed {
+            let members = self.context.members.iter().map(|member| {
                 // A member publishes the name in its present file, even a wrong one.
-                name: member.record.as_ref().map_or_else(|| member.name(), |record| record.name.clone()),
-                peer_urls: member.listed.peer_urls.clone(),
-                client_urls: member.listed.client_urls.clone(),
+                let name = member.record.as_ref().map_or_else(|| member.name(), |record| record.name.clone());
+                learners.extend(member.listed.is_learner.then(|| name.clone()));
+                Listed {
+                    name,
+                    peer_urls: member.listed.peer_urls.clone(),
+                    client_urls: member.listed.client_urls.clone(),
+                }
             });
             (format!("{:x}", observation.list.cluster_id), Vec::from_iter(members))
         });
         let is_witness = |one: &Found| one.has_data_open() && self.status(one.member).is_some();
         if let Some(observed) = observed.as_ref().filter(|_| found.iter().any(is_witness)) {
-            return Ok(observed.clone());
+            return (Ok(observed.clone()), learners);
         }
 
         let mut stored = Vec::new();
         for one in found {
             let Some(data) = one.data.as_ref().filter(|data| data.is_intact) else { continue };
-            let members = survivor::stored_members(one.host, &one.directories.data).await.unwrap_or_default();
-            let members: Vec<Listed> = members.into_iter().map(|member| self.listed(member)).collect();
+            let mut members = Vec::new();
+            for member in survivor::stored_members(one.host, &one.directories.data).await.unwrap_or_default() {
+                let was_promoted = |view: &MemberView| view.id.0 == member.id && view.role == MemberRole::Voter;
+                let is_learner = member.learner && !self.last_known.iter().any(was_promoted);
+                let listed = self.listed(member);
+                learners.extend(is_learner.then(|| listed.name.clone()));
+                members.push(listed);
+            }
             stored.extend((!members.is_empty()).then(|| (data.cluster.clone(), members)));
         }
         match observed {
-            Some(observed) if stored.is_empty() => Ok(observed),
-            _ => rule::agreed_membership(&stored).cloned(),
+            Some(observed) if stored.is_empty() => (Ok(observed), learners),
+            _ => (rule::agreed_membership(&stored).cloned(), learners),
         }
     }
 
@@ -265,8 +281,8 @@ impl Survey<'_> {
     }
 
     /// A member that the console cannot reach may still serve other clients.
-    fn voting(&self, found: &[Found<'_>], membership: Option<&Membership>) -> Vec<String> {
-        let Some((cluster, members)) = membership else { return Vec::new() };
+    fn voting(&self, found: &[Found<'_>], membership: Option<&Membership>, roles: &Roles) -> Vec<String> {
+        let Some((cluster, _)) = membership else { return Vec::new() };
         let may_vote = |member: &&InspectedMember| {
             let one = found.iter().find(|one| *one.name() == member.record.name);
             let has_data = one.is_none_or(|one| self.newest_data(one, cluster).is_ok_and(|(_, data)| data.is_open));
@@ -277,10 +293,12 @@ impl Survey<'_> {
         let voting: Vec<String> =
             self.members.iter().filter(may_vote).map(|member| member.record.name.clone()).collect();
 
-        let unknown =
-            self.members.iter().filter(|member| member.host.is_none() && !voting.contains(&member.record.name));
-        let may_have_quorum =
-            self.context.observation.is_ok() || voting.len() + unknown.count() >= quorum(members.len());
+        let may_be_up = |name: &String| {
+            voting.contains(name)
+                || self.members.iter().any(|member| member.record.name == *name && member.host.is_none())
+                || self.context.record.members.iter().all(|record| record.name != *name)
+        };
+        let may_have_quorum = self.context.observation.is_ok() || roles.may_have_quorum(may_be_up);
         if may_have_quorum { voting } else { Vec::new() }
     }
 

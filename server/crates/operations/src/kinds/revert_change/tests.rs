@@ -32,7 +32,10 @@ fn plan_for(context: PlanningContext, restarts: [Restart; 3], refusals: Vec<(Str
     reverts.retain(|revert| refusals.iter().all(|(name, _)| *name != revert.name));
 
     let params = RevertChangeParams { cluster: context.record.id.clone(), members: Vec::new(), token: "tok".into() };
-    build_plan(context, members, Surveyed { reverts, refusals, voting }, &params).unwrap()
+    let (mut voters, learners) = (Vec::from(["lab1", "lab2", "lab3"].map(String::from)), context.learner_names());
+    voters.retain(|name| !learners.contains(name));
+    let roles = quorum::Roles { voters, learners };
+    build_plan(context, members, Surveyed { reverts, refusals, voting, roles }, &params).unwrap()
 }
 
 fn without_answers() -> PlanningContext {
@@ -80,6 +83,13 @@ fn members_start_together_without_quorum_but_unreachable_voters_restart_in_turn(
 
     let plan = plan_for(without_answers(), [Restart::Alone; 3], Vec::new());
     assert_eq!((keys(&plan).as_str(), plan.confirm), ("restart_lab1 restart_lab2 restart_lab3", None));
+}
+
+#[test]
+fn restart_of_one_of_two_hidden_voters_needs_a_confirmation_despite_a_learner() {
+    let mut context = sample::with_learner(3, "3.6.0");
+    context.members.iter_mut().for_each(|member| member.state.healthy = false);
+    assert_eq!(plan_for(context, [Restart::Alone; 3], Vec::new()).confirm.as_deref(), Some("demo"));
 }
 
 #[test]
