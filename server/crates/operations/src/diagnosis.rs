@@ -97,8 +97,7 @@ impl InspectedMember {
                 .into_iter()
                 .any(|kind| self.diagnosis.has(kind));
         depends_on_process
-            && crate::service::of(&self.record.layout)
-                .status(connection)
+            && crate::inspection::service::status(connection, &self.record.layout)
                 .await
                 .is_ok_and(|status| status.pid != facts.service_pid)
     }

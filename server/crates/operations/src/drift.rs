@@ -4,6 +4,7 @@
 use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
 use crate::context::Planner;
 use crate::error::{CallError, PlanError};
+use crate::inspection::service;
 use crate::membership::{ClusterMember, PlanningContext, initial_cluster};
 use crate::render;
 use crate::steps::accounts;
@@ -270,11 +271,12 @@ async fn read_service(
 async fn read_version_and_boot_state(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
     let mut binary = member.config.as_ref().map_or("true", |config| config.binary.as_str()).to_owned();
     if member.layout().is_containerized() {
-        binary = format!("/proc/{}/exe", member.service().status(host).await?.pid);
+        binary = format!("/proc/{}/exe", service::status(host, &member.layout()).await?.pid);
     }
     let command = Command::script(r#""$1" --version"#, &[&binary]).root().deadline(Duration::from_secs(10));
     let output = host.run(command).await?;
-    let disabled = member.layout().check_controllable().is_ok() && member.service().status(host).await?.disabled;
+    let disabled =
+        member.layout().check_controllable().is_ok() && service::status(host, &member.layout()).await?.disabled;
     let text = output.text();
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok());
     Ok(ServiceState { enabled: !disabled, version, installed: Vec::new() })

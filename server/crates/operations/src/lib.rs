@@ -25,6 +25,7 @@ pub mod former_members;
 mod host_inventory;
 mod host_maintenance;
 mod host_watch;
+pub mod inspection;
 pub mod kinds;
 pub mod leftovers;
 mod listen_check;

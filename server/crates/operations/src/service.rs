@@ -1,4 +1,4 @@
-//! Starts, stops and inspects a member's etcd, independently of the service manager.
+//! Starts and stops a member's etcd, independently of the service manager. `inspection::service` reads its state.
 //!
 //! A manager returns actions and conditions instead of running them, so that plans remain serializable.
 
@@ -7,11 +7,7 @@ pub mod static_pod;
 pub mod systemd;
 
 use crate::effect::{Action, Condition, Effect, ReversibleActions, Run};
-use async_trait::async_trait;
-use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::SurvivorState;
-use quorate_domain::clusters::{Layout, UnitState};
-use quorate_remote::{Host, JournalEntry, JournalStart, RemoteError};
+use quorate_domain::clusters::Layout;
 use systemd::Systemd;
 
 /// The seconds that a member may take to stop. etcd waits up to seven seconds for a leadership transfer or open
@@ -31,7 +27,6 @@ pub fn of(layout: &Layout) -> Service {
 }
 
 /// One member's etcd service. All actions are safe to repeat.
-#[async_trait]
 pub trait ServiceManager: Send + Sync {
     /// Starts etcd without waiting, because members wait for each other until they have quorum.
     fn start(&self) -> Vec<Action>;
@@ -101,16 +96,6 @@ pub trait ServiceManager: Send + Sync {
 
     fn log_tail_command(&self) -> Run;
 
-    async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError>;
-
-    /// Reads the unit's state for the live view. It needs no root, so frequent polls do not fill sudo's log.
-    async fn poll(&self, host: &Host, now: Timestamp) -> Result<UnitState, RemoteError>;
-
-    async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError>;
-
-    /// The first log lines of the running etcd, in which it states its settings.
-    async fn startup_log(&self, host: &Host) -> Result<String, RemoteError>;
-
     /// Stops the Kubernetes control plane on the host. Its API server could otherwise reach etcd even while etcd
     /// listens only on loopback.
     fn stop_control_plane(&self, _token: &str) -> ReversibleActions {
@@ -148,23 +133,6 @@ pub trait ServiceManager: Send + Sync {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct ServiceStatus {
-    pub presence: SurvivorState,
-    /// Running, or being started, restarted or stopped.
-    pub active: bool,
-    pub ready: bool,
-    pub held: bool,
-    /// Will not start at boot.
-    pub disabled: bool,
-    /// Cannot be started at all.
-    pub masked: bool,
-    /// The PID of the main process, or 0.
-    pub pid: u32,
-    /// Automatic restarts since the last manual start.
-    pub restarts: u32,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PriorState {
     /// Running or starting.
@@ -184,20 +152,4 @@ impl PriorState {
             (false, false) => Self::Stopped,
         }
     }
-}
-
-/// Like [`ServiceManager::logs`] with a pattern, for the log file that the process has open. `now` is the host's time.
-pub async fn search_log_file(
-    host: &Host,
-    pid: &str,
-    query: &JournalStart,
-    now: f64,
-) -> Result<Vec<JournalEntry>, RemoteError> {
-    let JournalStart::Matching { pattern, seconds, lines } = query else { return Ok(Vec::new()) };
-    let command =
-        quorate_remote::Command::script(include_str!("service/log_file.sh"), &[pid, pattern, &lines.to_string()]);
-    let text = host.run_ok(command.root()).await?.text().into_owned();
-
-    let is_recent = |entry: &JournalEntry| now - entry.micros as f64 / 1e6 <= f64::from(*seconds);
-    Ok(text.lines().filter_map(static_pod::parse_container_log_line).filter(is_recent).collect())
 }

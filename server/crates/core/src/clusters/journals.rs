@@ -12,7 +12,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::redaction::key_data::redact_log_lines;
 use quorate_domain::{ClusterId, Problem, Timestamp};
 use quorate_etcd::LogLine;
-use quorate_operations::service;
+use quorate_operations::inspection::service;
 use quorate_remote::{JournalEntry, JournalStart};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -116,7 +116,7 @@ impl Clusters {
         let host = member.host.as_ref().ok_or("no host is registered for this member")?;
         member.layout.check_controllable()?;
         let host = self.hosts.connected(host).await?;
-        service::of(&member.layout).logs(&host, from).await.map_err(|error| error.to_string())
+        service::logs(&host, &member.layout, from).await.map_err(|error| error.to_string())
     }
 
     async fn journal(&self, member: &ClusterMemberRecord, from: &JournalStart, hides_keys: bool) -> MemberJournal {

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use futures::{StreamExt, stream};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, MemberView, UnitState};
 use quorate_domain::{ClusterId, HostId};
-use quorate_operations::service;
+use quorate_operations::inspection::service;
 use std::time::Duration;
 
 const UNIT_STATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ impl Clusters {
     /// Returns the state of a unit, or `None` if the host is unreachable. The member's status already reports that.
     async fn unit_state(&self, host: &HostId, layout: &Layout) -> Option<UnitState> {
         let connection = self.hosts.connected(host).await.ok()?;
-        service::of(layout).poll(&connection, self.clock.now()).await.ok()
+        service::poll(&connection, layout, self.clock.now()).await.ok()
     }
 }
 

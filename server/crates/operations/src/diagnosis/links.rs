@@ -4,7 +4,7 @@ pub(super) mod firewall;
 
 use crate::context::Planner;
 use crate::error::CallError;
-use crate::service;
+use crate::inspection::service;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::{LinkFault, LinkLayer};
@@ -64,7 +64,7 @@ impl Planner {
             seconds: 10,
             lines: 50,
         };
-        let log = service::of(&to.layout).logs(&host, &recent).await.ok()?;
+        let log = service::logs(&host, &to.layout, &recent).await.ok()?;
         log.iter().rev().find_map(|entry| {
             let fields: Value = serde_json::from_str(&entry.message).ok()?;
             fields["remote-addr"].as_str().filter(|address| address.starts_with(&source))?;

@@ -10,7 +10,7 @@ use crate::config::settings;
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
 use crate::error::CallError;
 use crate::host_inventory::{HostInventory, Scope};
-use crate::service::{self, ServiceStatus};
+use crate::inspection::service::{self, ServiceStatus};
 use crate::survivor::{self, DataDirState};
 pub(super) use output::ProbeOutput;
 use quorate_domain::Timestamp;
@@ -91,8 +91,8 @@ pub(super) async fn read(
 ) -> Result<(Option<MemberConfig>, RepairFacts, MemberInspection), CallError> {
     let began = tokio::time::Instant::now();
     let console_time = || now.plus_millis(began.elapsed().as_millis() as i64);
-    let service = service::of(&member.layout);
-    let (config, status) = tokio::join!(MemberConfig::try_read_layout(host, &member.layout), service.status(host));
+    let (config, status) =
+        tokio::join!(MemberConfig::try_read_layout(host, &member.layout), service::status(host, &member.layout));
     let mut unverified = None;
     let (status, config) = match config {
         Ok(config) => (status?, Ok(config)),
@@ -136,12 +136,12 @@ pub(super) async fn read(
 
     let mut log = Vec::new();
     if down || !is_running {
-        log = service.logs(host, &JournalStart::Last(LOG_LINES)).await?;
+        log = service::logs(host, &member.layout, &JournalStart::Last(LOG_LINES)).await?;
     }
     // A stack dump can have thousands of lines after the fatal one.
     if !is_running && log.iter().any(|entry| entry.message.starts_with("goroutine ")) {
         let lifecycle = JournalStart::Matching { pattern: LIFECYCLE_PATTERN, seconds: 86_400, lines: 20 };
-        let mut earlier = service.logs(host, &lifecycle).await.unwrap_or_default();
+        let mut earlier = service::logs(host, &member.layout, &lifecycle).await.unwrap_or_default();
         earlier.retain(|entry| entry.micros < log[0].micros);
         log.splice(..0, earlier);
     }
@@ -175,7 +175,7 @@ pub(super) async fn read(
         state: status.presence,
         disabled: status.disabled,
         masked: status.masked,
-        hold: status.held.then(|| service.hold_path()),
+        hold: status.held.then(|| crate::service::of(&member.layout).hold_path()),
         running: is_running.then(|| process(&probe_output)),
         next: next.map_err(Clone::clone),
         addresses: if has_own_network { Vec::new() } else { probe_output.bindable_addresses() },
@@ -203,7 +203,7 @@ pub(super) async fn read(
             running.settings.clone_from(config.settings());
         }
         (Some(running), Ok(_)) if !running.all_settings_known => {
-            running.settings = logged_settings(&service.startup_log(host).await?);
+            running.settings = logged_settings(&service::startup_log(host, &member.layout).await?);
         }
         (Some(running), Ok(config)) if config.container().is_some() => {
             // A start script also exports variables that are not settings, and etcd has a default data directory.

@@ -6,8 +6,9 @@ use super::{InspectedHost, InspectedMember, REQUEST_TIMEOUT, links, log_lines};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::host_inventory::{HostInventory, Redactor, Scope, Subject, TOPICS, configuration, of_kind};
+use crate::inspection::service;
+use crate::survivor;
 use crate::turns::join_hosts;
-use crate::{service, survivor};
 use futures::future::OptionFuture;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberRole};
@@ -178,7 +179,7 @@ async fn read_log(
     // The window ends when the command runs, which is later than the inspection.
     let seconds = u32::try_from((inspected.facts.read_at.since(since) / 1000) + TIMEOUT.as_secs()).unwrap_or(u32::MAX);
     let start = JournalStart::Matching { pattern: LOG_PATTERN, seconds, lines: MAX_LOG_LINES };
-    let entries = service::of(&member.record.layout).logs(host, &start).await?;
+    let entries = service::logs(host, &member.record.layout, &start).await?;
 
     let times =
         entries.iter().map(|entry| Timestamp((entry.micros / 1000) as i64 - inspected.facts.clock_offset_millis));

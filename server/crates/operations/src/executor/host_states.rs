@@ -3,6 +3,7 @@
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, HostState, LaneLocation, MemberRef};
 use crate::error::{CallError, OperationError};
+use crate::inspection::service;
 use crate::membership::MAX_PROMOTION_LAG;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope, reboot};
@@ -80,20 +81,20 @@ impl StepExecutor {
             members.into_iter().find(|record| record.name == member.name && !record.layout.is_containerized())?.layout;
 
         let (_, host) = self.connect_host(location).await.ok()?;
-        let state = crate::service::of(&layout).poll(&host, self.planner.environment.now()).await.ok()?;
+        let state = service::poll(&host, &layout, self.planner.environment.now()).await.ok()?;
         if state.active != "activating" {
             return (state.active == "failed")
                 .then(|| format!("{} has failed, and systemd will not restart it", layout.unit));
         }
 
-        let before = crate::service::of(&layout).status(&host).await.ok()?;
+        let before = service::status(&host, &layout).await.ok()?;
         if before.presence != SurvivorState::Failed || before.restarts < CRASH_LOOP_RESTARTS {
             return None;
         }
 
         // Somebody may just have removed the cause, so the next start must fail too.
         tokio::time::sleep(NEXT_START_DELAY).await;
-        let after = crate::service::of(&layout).status(&host).await.ok()?;
+        let after = service::status(&host, &layout).await.ok()?;
         (after.presence == SurvivorState::Failed && after.restarts > before.restarts)
             .then(|| format!("{} keeps failing after {} restarts", layout.unit, after.restarts))
     }

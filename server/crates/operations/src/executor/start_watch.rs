@@ -4,7 +4,7 @@
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, Condition, Effect, HostState, LaneLocation, MemberTarget};
 use crate::error::OperationError;
-use crate::service;
+use crate::{inspection, service};
 use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::{ClusterMemberRecord, Layout};
@@ -170,7 +170,7 @@ impl<'a> StartWatch<'a> {
     /// Also returns whether the service manager considers the member ready.
     async fn sample(&self, id: &HostId, name: &str, layout: Layout) -> Option<(Starting, bool)> {
         let host = self.executor.planner.connect(id, name).await.ok()?;
-        let status = service::of(&layout).status(&host).await.ok().filter(|status| status.pid != 0)?;
+        let status = inspection::service::status(&host, &layout).await.ok().filter(|status| status.pid != 0)?;
 
         let main_pid = status.pid.to_string();
         let output = host.run(Command::script(include_str!("process_sample.sh"), &[&main_pid]).root()).await.ok()?;

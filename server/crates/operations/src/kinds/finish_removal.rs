@@ -11,8 +11,8 @@ use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
 use crate::retire::Retirement;
-use crate::service;
 use crate::steps::ReversibleActions;
+use crate::{inspection, service};
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
@@ -166,7 +166,7 @@ async fn inspect_host(
     task: &HostTask,
 ) -> Result<LeftoverInstallation, CallError> {
     let connection = planner.connect(&host.id, &host.name).await?;
-    let status = service::of(&task.layout).status(&connection).await?;
+    let status = inspection::service::status(&connection, &task.layout).await?;
     let data_exists_command =
         Command::new(["test", "-e", &format!("{}/member", task.data_dir)]).root().deadline(DEADLINE);
     let has_data = connection.run(data_exists_command).await?.status == 0;

@@ -6,9 +6,10 @@ use crate::config::settings;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
+use crate::inspection::service;
 use crate::membership::is_loopback_url;
 use crate::observe::Observation;
-use crate::service::{self, PriorState};
+use crate::service::PriorState;
 use crate::steps::binaries::Release;
 use crate::steps::restore::RestoreSpec;
 use futures::future::join_all;
@@ -167,10 +168,11 @@ pub(crate) async fn inspect_host(
         true => config_before_loopback(&connection, &config).await?,
         false => None,
     };
-    let (service, command) =
-        (service::of(&member.layout), Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]));
-    let (status, output) =
-        tokio::try_join!(service.status(&connection), connection.run(command.root().deadline(INSPECT_TIMEOUT)))?;
+    let command = Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]);
+    let (status, output) = tokio::try_join!(
+        service::status(&connection, &member.layout),
+        connection.run(command.root().deadline(INSPECT_TIMEOUT))
+    )?;
     let output = output.text();
     let fields = parse(&output);
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();

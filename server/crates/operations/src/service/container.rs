@@ -1,15 +1,11 @@
 //! Manages etcd in a container. If a systemd unit runs the container, starts are allowed or blocked through that unit.
 //! Otherwise, they are controlled by marker files and the container's restart policy.
 
-use super::static_pod::{log_arguments, parse_container_log_line};
 use super::systemd::Systemd;
-use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
+use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager};
 use crate::effect::{Action, Condition, ReversibleActions, Run};
-use async_trait::async_trait;
-use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::SurvivorState;
-use quorate_domain::clusters::{Container, Layout, UnitState};
-use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
+use quorate_domain::clusters::{Container, Layout};
+use quorate_remote::{Command, Host, RemoteError};
 use std::time::Duration;
 
 const SCRIPT: &str = concat!(include_str!("image_cache.sh"), include_str!("container.sh"));
@@ -65,7 +61,6 @@ impl ContainerService {
     }
 }
 
-#[async_trait]
 impl ServiceManager for ContainerService {
     fn start(&self) -> Vec<Action> {
         self.systemd().map_or_else(|| self.actions(&["start"]), |unit| unit.start())
@@ -172,78 +167,11 @@ impl ServiceManager for ContainerService {
     fn log_tail_command(&self) -> Run {
         self.systemd().map_or_else(|| self.run(&["log", "25"]), |unit| unit.log_tail_command())
     }
-
-    async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError> {
-        let container = parse_status(&self.query(host, &["status"]).await?);
-        let Some(unit) = self.systemd() else { return Ok(container) };
-        let unit = unit.status(host).await?;
-        // The unit is active before etcd exists, and etcd can outlive the unit.
-        let presence = match unit.presence {
-            _ if container.pid > 0 => SurvivorState::Running,
-            SurvivorState::Running => SurvivorState::Failed,
-            other => other,
-        };
-        let active = unit.active || container.active;
-        Ok(ServiceStatus { presence, active, ready: container.ready, pid: container.pid, ..unit })
-    }
-
-    async fn poll(&self, host: &Host, now: Timestamp) -> Result<UnitState, RemoteError> {
-        // Querying the engine needs root, so a Compose service is polled by its process, like a pod.
-        let service: Service = match self.systemd() {
-            Some(unit) => unit,
-            None => Box::new(super::static_pod::StaticPod),
-        };
-        service.poll(host, now).await
-    }
-
-    async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
-        // The journal keeps the output of containers that the unit has removed.
-        if let Some(unit) = self.systemd() {
-            return unit.logs(host, from).await;
-        }
-        let arguments = log_arguments(from);
-        let text = self.query(host, &arguments.each_ref().map(String::as_str)).await?;
-        // Unlike the kubelet's log files, `docker logs` prints no `stdout` or `stderr` field after the timestamp.
-        Ok(text.lines().filter_map(|line| parse_container_log_line(&line.replacen(' ', " stderr F ", 1))).collect())
-    }
-
-    async fn startup_log(&self, host: &Host) -> Result<String, RemoteError> {
-        self.query(host, &["startup-log"]).await
-    }
-}
-
-fn parse_status(text: &str) -> ServiceStatus {
-    let has = |word: &str| text.lines().any(|line| line == word);
-    let number = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.parse::<u32>().ok()).unwrap_or(0);
-    let (pid, held) = (number("pid="), has("held"));
-    let active = pid > 0 || has("running") || has("restarting");
-    let presence = match pid {
-        1.. => SurvivorState::Running,
-        0 if active => SurvivorState::Failed,
-        0 if held => SurvivorState::Held,
-        0 if has("defined") || has("exited") => SurvivorState::Stopped,
-        0 => SurvivorState::Absent,
-    };
-    let (ready, disabled, restarts) = (has("ready"), has("disabled"), number("restarts="));
-    ServiceStatus { presence, active, ready, held, disabled, masked: false, pid, restarts }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn container_status_is_parsed_as_running_failed_held_stopped_or_absent() {
-        for (text, presence) in [
-            ("running\npid=7\nheld\n", SurvivorState::Running),
-            ("restarting\npid=\nrestarts=3\n", SurvivorState::Failed),
-            ("exited\npid=\nheld\n", SurvivorState::Held),
-            ("pid=\ndefined\n", SurvivorState::Stopped),
-            ("pid=\n", SurvivorState::Absent),
-        ] {
-            assert_eq!(parse_status(text).presence, presence, "{text}");
-        }
-    }
 
     /// Runs the script for `etcd.service`, with stand-ins for systemctl and Docker that record their arguments. Paths
     /// in `/etc` are redirected. Returns the recorded calls, and whether the unit's blocking drop-in exists.

@@ -5,20 +5,12 @@
 //!
 //! A fence is one drop-in that tests for its own existence. It survives playbooks, which rewrite the unit file.
 
-use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager, ServiceStatus};
+use super::{STOP_TIMEOUT_SECONDS, Service, ServiceManager};
 use crate::effect::{Action, Condition, Effect, ReversibleActions, Run};
-use async_trait::async_trait;
-use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::SurvivorState;
-use quorate_domain::clusters::UnitState;
 use quorate_domain::etcd::conf::FENCE_DROP_IN;
-use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
-use std::time::Duration;
 
 /// The timeout for a restart. A `Type=notify` restart blocks until the member has loaded its data and rejoined.
 const RESTART_TIMEOUT_SECONDS: u32 = 180;
-const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The content of the hold file, for an operator who finds it.
 const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
@@ -28,11 +20,6 @@ const IS_STOPPED_SCRIPT: &str = include_str!("systemd_stopped.sh");
 
 const STOP_SCRIPT: &str = concat!(include_str!("systemd_exit.sh"), include_str!("systemd_stop.sh"));
 const RESTART_SCRIPT: &str = concat!(include_str!("systemd_exit.sh"), include_str!("systemd_restart.sh"));
-
-/// Prints the state of the unit `$1`, and whether the hold file `$2` exists.
-const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState,MainPID,NRestarts -- "$1"
-[ ! -e "$2" ] || echo held=yes
-"#;
 
 pub fn daemon_reload() -> Action {
     Run::new(["systemctl", "daemon-reload"]).into()
@@ -101,7 +88,6 @@ impl Systemd {
     }
 }
 
-#[async_trait]
 impl ServiceManager for Systemd {
     fn start(&self) -> Vec<Action> {
         vec![self.reset_failure(), self.systemctl(&["start", "--no-block"]).into()]
@@ -262,59 +248,6 @@ impl ServiceManager for Systemd {
     fn log_tail_command(&self) -> Run {
         Run::new(["journalctl", "--unit", &self.unit, "--lines", "25", "--no-pager", "--output", "cat"])
     }
-
-    async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError> {
-        let command = Command::script(STATUS_SCRIPT, &[&self.unit, &self.hold_path()]);
-        Ok(parse_status(&host.run(command.root().deadline(STATUS_TIMEOUT)).await?.text()))
-    }
-
-    async fn poll(&self, host: &Host, now: Timestamp) -> Result<UnitState, RemoteError> {
-        let command = Command::new(self.argv(&["show", "--property=ActiveState,UnitFileState"]));
-        let output = host.run(command.deadline(POLL_TIMEOUT)).await?;
-        let text = output.text();
-        let enabled = property(&text, "UnitFileState").starts_with("enabled");
-        Ok(UnitState { active: property(&text, "ActiveState").to_owned(), enabled, taken_at: now })
-    }
-
-    async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
-        host.journal(&self.unit, from).await
-    }
-
-    async fn startup_log(&self, host: &Host) -> Result<String, RemoteError> {
-        let script = r#"id=$(systemctl show --property=InvocationID --value -- "$1")
-journalctl "_SYSTEMD_INVOCATION_ID=$id" --output cat --all --no-pager | head -n 40"#;
-        Ok(host.run(Command::script(script, &[&self.unit]).root().deadline(STATUS_TIMEOUT)).await?.text().into_owned())
-    }
-}
-
-fn property<'a>(text: &'a str, name: &str) -> &'a str {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
-}
-
-fn parse_status(text: &str) -> ServiceStatus {
-    let (state, held) = (property(text, "ActiveState"), property(text, "held") == "yes");
-    let ready = matches!(state, "active" | "reloading");
-    let presence = match (state, property(text, "SubState"), property(text, "Result")) {
-        _ if property(text, "LoadState") == "not-found" => SurvivorState::Absent,
-        _ if ready => SurvivorState::Running,
-        // Without quorum, etcd never reports readiness. A unit with a start timeout then keeps restarting it.
-        ("activating", "start", _) | (_, _, "timeout") => SurvivorState::Running,
-        ("inactive" | "failed", ..) if held => SurvivorState::Held,
-        ("inactive", ..) => SurvivorState::Stopped,
-        _ => SurvivorState::Failed,
-    };
-    let number = |name| property(text, name).parse().unwrap_or(0);
-    let active = !matches!(state, "inactive" | "failed" | "");
-    ServiceStatus {
-        presence,
-        active,
-        ready,
-        held,
-        disabled: property(text, "UnitFileState") == "disabled",
-        masked: property(text, "LoadState") == "masked",
-        pid: number("MainPID"),
-        restarts: number("NRestarts"),
-    }
 }
 
 #[cfg(test)]
@@ -385,29 +318,5 @@ mod tests {
         assert_eq!(undo(PriorState::Running), [service.release_hold(), service.start()].concat());
         assert_eq!(undo(PriorState::Stopped), service.release_hold());
         assert_eq!(undo(PriorState::Held), [], "another operation's hold stays");
-    }
-
-    #[test]
-    fn systemd_unit_status_is_parsed_as_running_failed_held_stopped_or_absent() {
-        for (state, sub_state, result, extra, presence, active) in [
-            ("active", "running", "success", "", SurvivorState::Running, true),
-            ("active", "running", "success", "held=yes", SurvivorState::Running, true),
-            ("activating", "start", "success", "", SurvivorState::Running, true),
-            ("activating", "auto-restart", "timeout", "", SurvivorState::Running, true),
-            ("activating", "auto-restart", "exit-code", "", SurvivorState::Failed, true),
-            ("failed", "failed", "core-dump", "", SurvivorState::Failed, false),
-            ("inactive", "dead", "success", "", SurvivorState::Stopped, false),
-            ("inactive", "dead", "success", "held=yes", SurvivorState::Held, false),
-            ("inactive", "dead", "success", "LoadState=not-found", SurvivorState::Absent, false),
-            ("", "", "", "", SurvivorState::Failed, false),
-        ] {
-            let text = format!("ActiveState={state}\nSubState={sub_state}\nResult={result}\n{extra}\n");
-            let status = parse_status(&text);
-            assert_eq!(
-                (status.presence, status.active, status.held),
-                (presence, active, extra == "held=yes"),
-                "{text}"
-            );
-        }
     }
 }

@@ -10,7 +10,8 @@ use quorate_domain::monitoring::activity::MemberActivity;
 use quorate_domain::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
-use quorate_operations::service;
+use quorate_operations::inspection::service;
+use quorate_operations::service::static_pod::MANIFEST;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -185,7 +186,7 @@ async fn read_host(
     *known = sample.host.is_running.then_some(process);
 
     if member.layout.check_controllable().is_ok() {
-        let entries = match service::of(&member.layout).logs(&host, &log::RECENT).await {
+        let entries = match service::logs(&host, &member.layout, &log::RECENT).await {
             // A file in `log-outputs` replaces the service's log.
             Ok(entries) if entries.is_empty() && sample.host.has_log_file => {
                 service::search_log_file(&host, &pid, &log::RECENT, sample.host.now).await
@@ -206,13 +207,12 @@ async fn locate(host: &Host, member: &ClusterMemberRecord) -> Result<Process, Re
     let mut process = Process::default();
     let mut pid = 0;
     if member.layout.check_controllable().is_ok() {
-        let service = service::of(&member.layout);
-        let status = service.status(host).await?;
+        let status = service::status(host, &member.layout).await?;
         pid = status.pid;
         process.restarts = (!member.layout.is_static_pod()).then_some(status.restarts);
 
         let lifecycle = JournalStart::Matching { pattern: LIFECYCLE_PATTERN, seconds: 3600, lines: 200 };
-        let mut entries = service.logs(host, &lifecycle).await.unwrap_or_default();
+        let mut entries = service::logs(host, &member.layout, &lifecycle).await.unwrap_or_default();
         let crashes_in = |entries: &[JournalEntry]| {
             crashes(&entries.iter().map(|entry| entry.message.clone().into()).collect::<Vec<LogLine>>())
         };
@@ -244,8 +244,7 @@ async fn restarts_by_kubelet(host: &Host, log: &[JournalEntry]) -> Result<Vec<f6
         return Ok(Vec::new());
     }
 
-    let changes =
-        host.run(Command::new(["stat", "-c", "%Z", BOOT_MARKER, service::static_pod::MANIFEST]).root()).await?;
+    let changes = host.run(Command::new(["stat", "-c", "%Z", BOOT_MARKER, MANIFEST]).root()).await?;
     let changed_at = changes.text().lines().flat_map(str::parse).fold(0.0, f64::max);
     let starts = log.iter().rev().filter(|entry| entry.message.contains("starting an etcd server"));
     Ok(starts

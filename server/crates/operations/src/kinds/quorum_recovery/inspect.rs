@@ -6,11 +6,11 @@ use crate::context::Planner;
 use crate::diagnosis::{LOG_LINES, log_lines};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
+use crate::inspection::service;
 use crate::membership::{self, host_of};
 use crate::quorum_probe::PLAN_SILENCE;
 use crate::restoring::inspect::{MemberHost, inspect_host};
 use crate::restoring::{self};
-use crate::service;
 use crate::steps::binaries::Release;
 use crate::survivor::{self, DataDirState};
 use futures::future::join_all;
@@ -339,10 +339,10 @@ async fn read_status_and_data(
     member_host: &MemberHost,
 ) -> Result<(SurvivorHostStatus, Result<DataDirState, CallError>), CallError> {
     let host = planner.connect(&member_host.host.id, &member_host.host.name).await?;
-    let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).any_user().deadline(DEADLINE));
+    let uname = Command::new(["uname", "-m"]).any_user().deadline(DEADLINE);
     let list_addresses = Command::script(ADDRESSES_SCRIPT, &[]).any_user().deadline(DEADLINE);
     let (status, machine, addresses) =
-        tokio::try_join!(service.status(&host), host.run(uname), host.run(list_addresses))?;
+        tokio::try_join!(service::status(&host, &member.layout), host.run(uname), host.run(list_addresses))?;
     let addresses: Vec<IpAddr> = addresses.text().lines().filter_map(|line| line.parse().ok()).collect();
     let network = HostNetwork { addresses, ssh: member_host.host.address.parse().ok() };
     let mut presence = status.presence;
@@ -373,7 +373,7 @@ async fn read_status_and_data(
     if let Ok(DataDirState::Present(data)) = &mut data
         && data.db_problem.is_empty()
         && data.log_end != WalState::Damaged
-        && let Ok(log) = service.logs(&host, &JournalStart::Last(LOG_LINES)).await
+        && let Ok(log) = service::logs(&host, &member.layout, &JournalStart::Last(LOG_LINES)).await
     {
         let fatal = fatal_line(&log_lines(&log));
         let damage = fatal.filter(|line| reports_damaged_database(line));

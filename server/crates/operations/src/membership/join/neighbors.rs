@@ -6,6 +6,7 @@ use crate::certificates::TlsFiles;
 use crate::config::{ConfigFile, MemberConfig};
 use crate::context::Planner;
 use crate::error::CallError;
+use crate::inspection::service;
 use crate::membership::PlanningContext;
 use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::SurvivorState;
@@ -87,7 +88,7 @@ pub(super) fn has_neighbors(host: &HostSummary, own: &ClusterId) -> bool {
 /// Whether a member's unit is gone, as on a reinstalled host. Such a member has no files to reuse or to protect.
 pub(super) async fn is_uninstalled(connection: Option<&Host>, layout: &Layout) -> bool {
     let Some(connection) = connection.filter(|_| !layout.is_containerized()) else { return false };
-    crate::service::of(layout).status(connection).await.is_ok_and(|status| status.presence == SurvivorState::Absent)
+    service::status(connection, layout).await.is_ok_and(|status| status.presence == SurvivorState::Absent)
 }
 
 /// Reads the members of clusters other than `own` on `host`, and their TLS files.

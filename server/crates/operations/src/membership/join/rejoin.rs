@@ -90,7 +90,7 @@ impl JoinPlan {
                 .ok_or("the host must have exactly one usable etcd container")?
         };
         let before = MemberConfig::read_layout(&connection, &server.layout).await?;
-        let serving = before.service().status(&connection).await?.ready;
+        let serving = crate::inspection::service::status(&connection, &server.layout).await?.ready;
         let is_replaced = context.members.iter().any(|member| {
             self.leaving_ids.contains(&member.listed.id) && member.host.as_ref().is_some_and(|old| old.id == host.id)
         });

@@ -1,0 +1,3 @@
+//! Reads members on their hosts. Changes nothing.
+
+pub mod service;
