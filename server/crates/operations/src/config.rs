@@ -1,7 +1,8 @@
 //! A member's configuration: its effective settings under etcd's flag names, wherever they are stored.
 //!
 //! The files are the only state. `resolve` derives everything else from them by the rules of systemd and etcd, and an
-//! edit is accepted only if the edited files resolve to the requested settings. Only `read` performs I/O.
+//! edit is accepted only if the edited files resolve to the requested settings. Only `read` performs I/O, and
+//! `config_actions` has the actions that write the files.
 
 mod command;
 mod compose;
@@ -23,13 +24,8 @@ pub(crate) mod settings;
 mod tests;
 mod text;
 mod unit;
-mod write;
 mod yaml;
 
-use crate::service::Service;
-use crate::service::container::ContainerService;
-use crate::service::static_pod::StaticPod;
-use crate::service::systemd::Systemd;
 use crate::steps::accounts;
 use crate::steps::files::Ownership;
 pub(crate) use facts::{Assignments, Directives};
@@ -82,7 +78,7 @@ impl ConfigFile {
         Self { path: path.into(), loaded_as: path.into(), text: text.into(), ownership, role, packaged: false }
     }
 
-    fn is_unit(&self) -> bool {
+    pub(crate) fn is_unit(&self) -> bool {
         matches!(self.role, FileRole::Unit | FileRole::DropIn)
     }
 
@@ -93,6 +89,10 @@ impl ConfigFile {
 
     fn name(&self) -> &str {
         text::file_name(&self.loaded_as)
+    }
+
+    pub(crate) fn directory(&self) -> &str {
+        text::directory(&self.path)
     }
 }
 
@@ -110,14 +110,6 @@ pub struct MemberConfig {
 }
 
 impl MemberConfig {
-    pub fn service(&self) -> Service {
-        match self.container() {
-            Some(container) => Box::new(ContainerService::new(container, &self.unit)),
-            None if self.resolved.image.is_some() => Box::new(StaticPod),
-            None => Systemd::service(&self.unit),
-        }
-    }
-
     /// The home directory of the user that runs etcd; empty if unknown.
     pub fn home(&self) -> &str {
         &self.context.home
@@ -218,6 +210,13 @@ impl MemberConfig {
             (file.role == FileRole::Yaml, !file.packaged, settings, file.role != FileRole::DropIn)
         };
         self.files.iter().max_by_key(rank).unwrap_or(&self.files[0])
+    }
+
+    #[must_use]
+    pub fn with_main_ownership(mut self, ownership: &Ownership) -> Self {
+        let main = self.main_file().path.clone();
+        self.files.iter_mut().filter(|file| file.path == main).for_each(|file| file.ownership = ownership.clone());
+        self
     }
 
     /// The path of `etcdctl` or `etcdutl`, in the directory of etcd.

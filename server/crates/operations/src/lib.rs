@@ -9,6 +9,7 @@ mod bulk;
 mod capabilities;
 pub mod certificates;
 pub mod config;
+mod config_actions;
 mod consistency;
 pub mod context;
 mod diagnosis;

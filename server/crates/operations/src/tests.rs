@@ -7,7 +7,7 @@ use std::path::Path;
 const ORDER: &[&str] = &[
     // Plans as data, and the actions that they consist of.
     "turns error shell recovery host_watch addresses effect service survivor route plan open_clients steps config",
-    "inspection file_set retire rescue durability",
+    "inspection config_actions file_set retire rescue durability",
     // The planner, and what it reads from clusters and hosts.
     "context quorum_probe observe certificates capabilities bulk former_members consistency managed_by",
     "host_inventory listen_check provision shutdowns discover membership",

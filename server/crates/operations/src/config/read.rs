@@ -1,13 +1,12 @@
 //! Reads a configuration from a host. It uses the files on disk, so etcd does not have to run.
 
 use super::resolve::{Context, ResolveError, resolve};
-use super::write::absent_marker_path;
 use super::{ConfigFile, FileRole, MemberConfig, container, manifest, text};
 use crate::error::CallError;
 use crate::service::container::ContainerService;
 use crate::service::static_pod::{self, MANIFEST, PENDING_MANIFEST};
 use crate::steps::current_and_legacy_paths;
-use crate::steps::files::{Ownership, backup_path};
+use crate::steps::files::{Ownership, absent_marker_path, backup_path};
 use quorate_domain::clusters::Layout;
 use quorate_domain::etcd::conf::FENCE_DROP_IN;
 use quorate_remote::{Command, Host, RemoteError};

@@ -8,11 +8,9 @@ use super::read::{self, BLOCKING_DROP_INS, ReadError};
 use super::resolve::{Context, ResolveError, resolve};
 use super::{ConfigFile, FileRole, MemberConfig, text, unit};
 use crate::service::static_pod::MANIFEST;
-use crate::steps::ReversibleActions;
 use quorate_domain::clusters::Layout;
 use quorate_domain::operations::revert::Reason;
 use quorate_domain::operations::revert::rule::FileScope;
-use quorate_domain::redaction::RedactedChange;
 use quorate_remote::Host;
 use std::collections::BTreeSet;
 
@@ -25,7 +23,7 @@ pub(crate) struct Reversal {
     /// The proven files on today's host, with the present form of those that must stay.
     pub proven: MemberConfig,
     /// The present files that `proven` replaces, or would load although it lacks them.
-    present: Vec<ConfigFile>,
+    pub present: Vec<ConfigFile>,
     pub kept: Vec<(String, Reason)>,
 }
 
@@ -128,24 +126,6 @@ impl Reversal {
         let changed = self.present.iter().filter(|now| !after.files.iter().any(|new| is_same(now, new)));
         let created = after.files.iter().filter(|new| self.present.iter().all(|now| now.path != new.path));
         changed.chain(created).collect()
-    }
-
-    /// Saves the present files, and replaces them with `after`.
-    pub fn write(&self, after: &MemberConfig, token: &str) -> ReversibleActions {
-        let (mut before, mut emptied) = (after.clone(), after.clone());
-        before.files.clone_from(&self.present);
-        for now in &mut before.files {
-            match after.file(&now.path) {
-                Some(new) => now.text = RedactedChange::without_edited_variables(&now.text, &new.text),
-                // Emptying a file before its removal shows its lines in the plan. An empty unit would be masked.
-                None if now.role != FileRole::Unit && !now.text.is_empty() => {
-                    emptied.files.push(ConfigFile { text: String::new(), ..now.clone() });
-                }
-                None => {}
-            }
-        }
-        let removals = ReversibleActions { actions: after.overwrite(&emptied), undo: Vec::new() };
-        emptied.write(&before, token).then(removals)
     }
 
     /// The paths and patterns at which an edit would outdate this reversal.

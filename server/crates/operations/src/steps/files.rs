@@ -53,6 +53,11 @@ pub fn backup_path(path: &str, token: &str) -> String {
     format!("{}/{}", undo_dir(token), path.trim_start_matches('/').replace('/', "%"))
 }
 
+/// The path of the marker file that an operation writes instead of a backup when it creates `path`.
+pub(crate) fn absent_marker_path(path: &str, token: &str) -> String {
+    format!("{}.absent", backup_path(path, token))
+}
+
 /// Writes a file. `before` is its current content, if it exists. The rollback restores or removes it.
 pub fn put(path: &str, ownership: &Ownership, content: &str, before: Option<&str>, token: &str) -> ReversibleActions {
     let write: Action = Effect::PutFile {

@@ -2,6 +2,7 @@ use super::*;
 use crate::config::tests::member;
 use crate::effect::Effect;
 use quorate_domain::clusters::Container;
+use quorate_domain::redaction::RedactedChange;
 
 const UNIT: (&str, &str) = (
     "/usr/lib/systemd/system/etcd.service",
