@@ -1,12 +1,11 @@
 //! Member certificates in plans: a member's TLS files, the choice of issuer, and the console's own TLS layout.
 
 mod clocks;
-mod files;
 mod import;
 mod issuer;
 
+pub use crate::inspection::tls::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
 pub(crate) use clocks::{CLOCK_ADVICE, host_time};
-pub use files::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile};
 pub(crate) use import::{read_ca, read_certificates};
 pub use issuer::issuer;
 

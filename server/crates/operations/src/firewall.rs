@@ -9,7 +9,7 @@ pub(crate) use rules::rename_ledger;
 use crate::context::Planner;
 use crate::effect::{Condition, Effect, LaneLocation};
 use crate::error::{CallError, PlanError};
-use crate::host_inventory::{HostInventory, Scope, Subject};
+use crate::inspection::host::{HostInventory, Scope, Subject};
 use crate::plan::{Lane, Plan, Step, final_members};
 use crate::provision::{default_peer_address, login};
 use crate::restoring::ports;

@@ -1,3 +1,5 @@
 //! Reads members on their hosts. Changes nothing.
 
+pub(crate) mod host;
 pub mod service;
+pub(crate) mod tls;

@@ -23,7 +23,6 @@ pub mod executor;
 mod file_set;
 mod firewall;
 pub mod former_members;
-mod host_inventory;
 mod host_maintenance;
 mod host_watch;
 pub mod inspection;

@@ -3,7 +3,7 @@
 
 use crate::config::MemberConfig;
 use crate::error::CallError;
-use crate::host_inventory::{HostInventory, Scope, Subject};
+use crate::inspection::host::{HostInventory, Scope, Subject};
 use quorate_domain::names::split_url;
 use quorate_remote::Host;
 use std::net::{IpAddr, Ipv4Addr};

@@ -10,7 +10,7 @@ const ORDER: &[&str] = &[
     "inspection config_actions file_set retire rescue durability",
     // The planner, and what it reads from clusters and hosts.
     "context quorum_probe observe certificates capabilities bulk former_members consistency managed_by",
-    "host_inventory listen_check provision shutdowns discover membership",
+    "listen_check provision shutdowns discover membership",
     // Diagnosis.
     "diagnosis proven revert reversions",
     // The parts that several kinds share.

@@ -9,7 +9,7 @@ use crate::addresses::addresses_of;
 use crate::context::Planner;
 use crate::effect::StartChange;
 use crate::error::CallError;
-use crate::host_inventory::{HostInventory, Scope, Subject};
+use crate::inspection::host::{HostInventory, Scope, Subject};
 use crate::service;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;

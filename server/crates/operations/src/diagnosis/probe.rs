@@ -9,7 +9,7 @@ use crate::certificates::{TlsFiles, TlsSide};
 use crate::config::settings;
 use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
 use crate::error::CallError;
-use crate::host_inventory::{HostInventory, Scope};
+use crate::inspection::host::{HostInventory, Scope};
 use crate::inspection::service::{self, ServiceStatus};
 use crate::survivor::{self, DataDirState};
 pub(super) use output::ProbeOutput;
@@ -30,8 +30,8 @@ use std::time::Duration;
 
 const PROBE_SCRIPT: &str = concat!(
     include_str!("member.sh"),
-    include_str!("../host_inventory/mounts.sh"),
-    include_str!("../host_inventory/sockets.sh"),
+    include_str!("../inspection/host/mounts.sh"),
+    include_str!("../inspection/host/sockets.sh"),
     include_str!("probe.sh")
 );
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);

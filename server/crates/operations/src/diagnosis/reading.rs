@@ -5,7 +5,7 @@ use super::probe::opened_paths;
 use super::{InspectedHost, InspectedMember, REQUEST_TIMEOUT, links, log_lines};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
-use crate::host_inventory::{HostInventory, Redactor, Scope, Subject, TOPICS, configuration, of_kind};
+use crate::inspection::host::{HostInventory, Redactor, Scope, Subject, TOPICS, configuration, of_kind};
 use crate::inspection::service;
 use crate::survivor;
 use crate::turns::join_hosts;

@@ -4,7 +4,7 @@ use super::{HostResult, InspectedMember, REQUEST_TIMEOUT, Symptoms};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::host_inventory::{HostInventory, Scope, Subject, directories};
+use crate::inspection::host::{HostInventory, Scope, Subject, directories};
 use crate::plan::{Plan, StepRole};
 use crate::service;
 use quorate_domain::clusters::baseline::{Baseline, Moment, VolumeChange};

@@ -5,7 +5,7 @@ use crate::context::Planner;
 use crate::diagnosis::Symptoms;
 use crate::effect::ClusterTarget;
 use crate::error::{CallError, OperationError};
-use crate::host_inventory::{HostInventory, Scope, Subject};
+use crate::inspection::host::{HostInventory, Scope, Subject};
 use quorate_domain::clusters::baseline::{Baseline, BootDifference, Moment};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::{ClusterId, OperationId};

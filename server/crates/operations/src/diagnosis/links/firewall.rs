@@ -1,7 +1,7 @@
 //! Finds the active firewall on a member's host, so that a finding can give the command that opens etcd's ports.
 
 use crate::context::Planner;
-use crate::host_inventory::HostInventory;
+use crate::inspection::host::HostInventory;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::firewall::Ruleset;
 use quorate_domain::monitoring::diagnosis::{Firewall, FirewallTool};

@@ -1,7 +1,7 @@
 //! Parses the output of `probe.sh`.
 
 use crate::diagnosis::quotable;
-use crate::host_inventory::HostInventory;
+use crate::inspection::host::HostInventory;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::{LogLine, UnitFailure};

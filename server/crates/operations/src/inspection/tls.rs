@@ -54,7 +54,7 @@ const KEY_PAIR_SETTINGS: [(TlsSide, &str, &str); 4] = [
 const TRUSTED_CA_SETTINGS: [(TlsSide, &str); 2] =
     [(TlsSide::Client, "trusted-ca-file"), (TlsSide::Peer, "peer-trusted-ca-file")];
 
-const READ_SCRIPT: &str = include_str!("read.sh");
+const READ_SCRIPT: &str = include_str!("tls.sh");
 
 #[quorate_macros::boxed_futures]
 impl TlsFiles {

@@ -27,12 +27,12 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-const COMMON: &str = include_str!("host_inventory/common.sh");
-const AUTOSTART: &str = include_str!("host_inventory/autostart.sh");
-const FIREWALL: &str = include_str!("host_inventory/firewall.sh");
-const HOST: &str = include_str!("host_inventory/host.sh");
-const MOUNTS: &str = include_str!("host_inventory/mounts.sh");
-const SOCKETS: &str = include_str!("host_inventory/sockets.sh");
+const COMMON: &str = include_str!("host/common.sh");
+const AUTOSTART: &str = include_str!("host/autostart.sh");
+const FIREWALL: &str = include_str!("host/firewall.sh");
+const HOST: &str = include_str!("host/host.sh");
+const MOUNTS: &str = include_str!("host/mounts.sh");
+const SOCKETS: &str = include_str!("host/sockets.sh");
 
 /// A script, and the sampler in it.
 #[derive(Clone, Copy)]

@@ -1,8 +1,8 @@
 //! The facts in the files that every inspection reads.
 
 use super::{Redactor, of_kind};
-use crate::certificates::TlsFiles;
 use crate::config::{Assignments, ConfigFile, FileRole, MemberConfig};
+use crate::inspection::tls::TlsFiles;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::changes::{Fact, FactKind, Reading, Topic};
 use quorate_domain::monitoring::diagnosis::{MemberInspection, NextStartConfig, pending_settings};
@@ -165,8 +165,8 @@ fn add_certificates(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::TrustedCaFile;
-    use crate::host_inventory::tests::changes_between;
+    use crate::inspection::host::tests::changes_between;
+    use crate::inspection::tls::TrustedCaFile;
     use crate::steps::files::Ownership;
     use quorate_domain::Timestamp;
     use quorate_pki::{Authority, inspect, inspect_each};
