@@ -287,7 +287,7 @@ fn urls_are_not_repaired_on_another_data_directory() {
     for (data_dir, is_repairable) in [("/var/lib/etcd", true), ("/var/lib/etcd/default", false)] {
         let mut context = crate::membership::sample::context(3, &[]);
         let config = MemberConfig::from_yaml(&format!("name: default\ndata-dir: {data_dir}\n"));
-        context.members[2].config = Ok(config.clone());
+        context.members[2].inspection.config = Ok(config.clone());
         let inspection = DriftInspection::new(context, Vec::new());
 
         let drift = inspection.differences(&inspection.context.members[2], &config);

@@ -8,10 +8,11 @@ mod member_call;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberRef, MemberTarget};
 use crate::error::{CallError, OperationError};
+use crate::inspection::{Inspection, Part};
 use crate::{open_clients, route};
 use futures::future::{join_all, select_ok};
 use quorate_domain::clusters::quorum::{MemberState, Roster};
-use quorate_domain::clusters::{ClusterMemberRecord, ConnectionMode, MemberRole, client_url};
+use quorate_domain::clusters::{ClusterMemberRecord, ConnectionMode, Layout, MemberRole, client_url};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
@@ -132,6 +133,15 @@ impl Planner {
             }
             OperationError::Host { host: name.to_owned(), source }
         })
+    }
+
+    /// Connects to a member's host, and reads these parts of the member.
+    pub(crate) async fn inspect(&self, host: Option<HostSummary>, layout: &Layout, parts: &[Part]) -> Inspection {
+        let connection = match &host {
+            Some(host) => self.connect(&host.id, &host.name).await.map_err(CallError::from),
+            None => Err("host not registered".into()),
+        };
+        Inspection::read(host, connection, layout, parts).await
     }
 
     /// Queries every member for its status and a linearizable member list. Fails if no member can confirm a list, or if

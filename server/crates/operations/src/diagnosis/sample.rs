@@ -10,9 +10,9 @@ pub(crate) fn stopped_members() -> Vec<InspectedMember> {
         diagnosis: MemberDiagnosis { member: member.name(), ..MemberDiagnosis::default() },
         record: member.record.unwrap(),
         host: Some(InspectedHost {
-            summary: member.host.unwrap(),
+            summary: member.inspection.host.unwrap(),
             connection: None,
-            config: member.config.ok(),
+            config: member.inspection.config.ok(),
             facts: RepairFacts::default(),
         }),
     });

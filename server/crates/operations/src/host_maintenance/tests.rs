@@ -92,7 +92,7 @@ fn only_an_unavoidable_outage_can_be_accepted() {
 fn members_on_one_host_go_down_together() {
     for (size, down, can_start) in [(3, &[][..], false), (5, &[], true), (5, &[5], false)] {
         let mut survey = survey(size, down, &[]);
-        survey.clusters[0].members[2].host = survey.clusters[0].members[1].host.clone();
+        survey.clusters[0].members[2].inspection.host = survey.clusters[0].members[1].host.clone();
         survey.hosts.remove(2);
         assert_eq!(reboot_plan(&survey).can_start(), can_start, "{size} {down:?}");
     }
@@ -101,7 +101,7 @@ fn members_on_one_host_go_down_together() {
 #[test]
 fn host_without_a_member_reboots_only_if_it_has_a_patroni_node() {
     let mut survey = survey(3, &[], &[RebootRisk::Replica]);
-    survey.clusters[0].members[1].host = None;
+    survey.clusters[0].members[1].inspection.host = None;
     survey.hosts[1].summary.clusters.clear();
 
     assert!(!reboot_plan(&survey).can_start());

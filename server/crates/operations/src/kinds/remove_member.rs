@@ -290,7 +290,7 @@ pub(crate) mod tests {
     #[test]
     fn removing_a_member_without_a_registered_host_creates_no_cleanup_task() {
         let mut context = sample::context(3, &[3]);
-        context.members[2].host = None;
+        context.members[2].inspection.host = None;
         let plan = plan_for(&context, 3);
         assert!(!keys(&plan).contains(&"leave_task"), "{:?}", keys(&plan));
         let check = plan.checks.iter().find(|c| c.name == "contact").expect("a warning");

@@ -297,7 +297,8 @@ pub(crate) mod tests {
         let down: Vec<u8> = (1..).zip(hashes).filter(|(_, hash)| **hash == 0).map(|(n, _)| n).collect();
         let mut context = sample::context(hashes.len().try_into().expect("fits in u8"), &down, errors);
         for member in &mut context.members {
-            (member.host_access, member.config) = (Ok(()), Ok(MemberConfig::from_yaml("data-dir: /var/lib/etcd\n")));
+            (member.inspection.host_access, member.inspection.config) =
+                (Ok(()), Ok(MemberConfig::from_yaml("data-dir: /var/lib/etcd\n")));
         }
         let row = |(member, &hash): (&ClusterMember, &u32)| MemberHash {
             id: member.listed.id,

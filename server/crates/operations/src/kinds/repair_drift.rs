@@ -251,7 +251,7 @@ pub(crate) mod tests {
                  initial-advertise-peer-urls: 'http://10.77.0.1{n}:2380'\n\
                  advertise-client-urls: 'http://10.77.0.1{n}:2379'\nquota-backend-bytes: 2147483648\n"
             );
-            member.config = Ok(MemberConfig::from_yaml(&if n == 3 { edit(&conf) } else { conf }));
+            member.inspection.config = Ok(MemberConfig::from_yaml(&if n == 3 { edit(&conf) } else { conf }));
         }
         let services = (1..=3)
             .map(|_| Ok(ServiceState { enabled: true, version: Some(context.version()), installed: Vec::new() }));
@@ -292,7 +292,7 @@ pub(crate) mod tests {
         let mut settings = context.members[2].config.as_ref().expect("read").settings().clone();
         settings.remove("quota-backend-bytes");
         let changes: Vec<_> = settings.iter().map(|(name, value)| (name.as_str(), Some(value.clone()))).collect();
-        context.members[2].config =
+        context.members[2].inspection.config =
             Ok(MemberConfig::from_environment("ETCDCTL_USER=root:hunter2\n").with(&changes).expect("valid changes"));
         let inspection = DriftInspection::new(context, services);
         let report = inspection.member(2);

@@ -1,10 +1,10 @@
 //! Inspects a cluster and its hosts for planning. An unreachable host or an unconfirmed member list becomes a check,
 //! not an error.
 
-use crate::config::{MemberConfig, ReadError};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberRef, MemberTarget};
 use crate::error::{CallError, PlanError};
+use crate::inspection::{Inspection, Part};
 use crate::membership::{alarms, host_of};
 use crate::observe::Observation;
 use crate::plan::Plan;
@@ -21,10 +21,9 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::{ClusterId, HostId, MemberId};
 use quorate_etcd::{ListedMember, MemberList};
-use quorate_remote::Host;
 use quorate_store::StoreError;
 use serde_json::Value;
-use std::sync::Arc;
+use std::ops::Deref;
 
 pub(crate) struct PlanningContext {
     pub record: ClusterRecord,
@@ -42,12 +41,15 @@ pub(crate) struct ClusterMember {
     pub state: MemberState,
     /// `None` if the member was added outside the console.
     pub record: Option<ClusterMemberRecord>,
-    pub host: Option<HostSummary>,
-    /// Whether the console can manage the member on its host, or why not.
-    pub host_access: Result<(), CallError>,
-    pub connection: Option<Arc<Host>>,
-    /// The error says why the configuration could not be read.
-    pub config: Result<MemberConfig, CallError>,
+    pub inspection: Inspection,
+}
+
+impl Deref for ClusterMember {
+    type Target = Inspection;
+
+    fn deref(&self) -> &Inspection {
+        &self.inspection
+    }
 }
 
 impl ClusterMember {
@@ -117,7 +119,10 @@ impl ClusterMember {
 #[quorate_macros::boxed_futures]
 impl PlanningContext {
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
-        let record = load_record(planner, id).await?;
+        Self::inspect_parts(planner, load_record(planner, id).await?, &[Part::Config]).await
+    }
+
+    pub async fn inspect_parts(planner: &Planner, record: ClusterRecord, parts: &[Part]) -> Result<Self, PlanError> {
         let expected = ClusterTarget::from(&record);
         let observation = planner.observe(&expected).await;
         let list = observation
@@ -131,7 +136,12 @@ impl PlanningContext {
         let hosts = hosts.into_iter().collect::<Result<Vec<_>, StoreError>>()?;
         let inspections = list.members.iter().zip(&roster.members).map(|(listed, state)| {
             let (record, host) = find_record(&record, &hosts, listed).unzip();
-            inspect_member(planner, listed.clone(), state.clone(), record.cloned(), host.flatten().cloned())
+            let (listed, state, record, host) =
+                (listed.clone(), state.clone(), record.cloned(), host.flatten().cloned());
+            async move {
+                let layout = record.as_ref().map_or_else(Layout::default, |record| record.layout.clone());
+                ClusterMember { listed, state, record, inspection: planner.inspect(host, &layout, parts).await }
+            }
         });
         let mut members = join_hosts(inspections.collect()).await;
         members.sort_by_key(ClusterMember::name);
@@ -152,16 +162,9 @@ impl PlanningContext {
             self.roster.members.push(state.clone());
             self.record.members.push(record.clone());
 
-            let (record, config) = (Some(record), Err("the member does not exist yet".into()));
-            self.members.push(ClusterMember {
-                listed,
-                state,
-                record,
-                host: None,
-                host_access: Ok(()),
-                connection: None,
-                config,
-            });
+            let inspection =
+                Inspection { host_access: Ok(()), ..Inspection::failed(None, "the member does not exist yet".into()) };
+            self.members.push(ClusterMember { listed, state, record: Some(record), inspection });
         }
     }
 
@@ -355,34 +358,6 @@ fn find_record<'r>(
     let runs_on = |host: &HostSummary| host_of(std::slice::from_ref(host), &urls).is_some();
     let by_url = candidates().find(|(member, _)| listed.peer_urls.contains(&member.peer_url));
     by_url.or_else(|| candidates().find(|(member, host)| member.name == listed.name && host.is_none_or(runs_on)))
-}
-
-async fn inspect_member(
-    planner: &Planner,
-    listed: ListedMember,
-    state: MemberState,
-    record: Option<ClusterMemberRecord>,
-    host: Option<HostSummary>,
-) -> ClusterMember {
-    let layout = record.as_ref().map_or_else(Layout::default, |record| record.layout.clone());
-    let inspection = async {
-        let host = host.as_ref().ok_or("host not registered")?;
-        let connection = planner.connect(&host.id, &host.name).await?;
-        let config = match layout.check_controllable() {
-            Ok(()) => match MemberConfig::try_read_layout(&connection, &layout).await {
-                Ok(config) => Ok(config),
-                Err(ReadError::Files(reason) | ReadError::Unsupported(reason)) => Err(reason.into()),
-                Err(ReadError::Host(error)) => return Err(error.into()),
-            },
-            Err(reason) => Err(reason.into()),
-        };
-        Ok::<_, CallError>((connection, config))
-    };
-    let (host_access, connection, config) = match inspection.await {
-        Ok((connection, config)) => (layout.check_controllable().map_err(CallError::from), Some(connection), config),
-        Err(reason) => (Err(reason.clone()), None, Err(reason)),
-    };
-    ClusterMember { listed, state, record, host, host_access, connection, config }
 }
 
 #[cfg(test)]

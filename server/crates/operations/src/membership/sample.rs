@@ -1,6 +1,7 @@
 use super::{ClusterMember, PlanningContext};
 use crate::config::MemberConfig;
 use crate::effect::{ClusterTarget, MemberTarget};
+use crate::inspection::Inspection;
 use crate::kinds::install_cluster::tests::host;
 use crate::observe::Observation;
 use quorate_domain::clusters::quorum::{MemberState, Roster};
@@ -65,6 +66,7 @@ fn status(member: &ListedMember, leader: Option<MemberId>, version: &str) -> Sta
 fn member(n: u8, up: bool) -> ClusterMember {
     let (name, url) = (format!("lab{n}"), |port: u16| format!("http://10.77.0.1{n}:{port}"));
     let conf = "name: 'x'\ninitial-cluster-state: 'existing'\ninitial-cluster: 'lab1=http://10.77.0.11:2380'\n";
+    let unreachable = Inspection::failed(Some(host(n)), "no route to the host".into());
     ClusterMember {
         listed: ListedMember {
             id: MemberId(n.into()),
@@ -82,17 +84,17 @@ fn member(n: u8, up: bool) -> ClusterMember {
             data_dir: "/var/lib/etcd".into(),
             layout: Layout::default(),
         }),
-        host: Some(host(n)),
-        host_access: if up { Ok(()) } else { Err("no route to the host".into()) },
-        connection: None,
-        config: if up { Ok(MemberConfig::from_yaml(conf)) } else { Err("no route to the host".into()) },
+        inspection: match up {
+            true => Inspection { host_access: Ok(()), config: Ok(MemberConfig::from_yaml(conf)), ..unreachable },
+            false => unreachable,
+        },
     }
 }
 
 /// Appends lines to a member's YAML file.
 pub(crate) fn append(member: &mut ClusterMember, lines: &str) {
     let text = &member.config.as_ref().expect("a configuration").main_file().text;
-    member.config = Ok(MemberConfig::from_yaml(&format!("{text}{lines}")));
+    member.inspection.config = Ok(MemberConfig::from_yaml(&format!("{text}{lines}")));
 }
 
 pub(crate) fn names(target: &ClusterTarget) -> Vec<&str> {

@@ -14,7 +14,7 @@ fn with_install_config(mut context: PlanningContext) -> PlanningContext {
             peer = url(2380),
             client = url(2379),
         );
-        member.config = member.config.clone().map(|_| MemberConfig::from_yaml(&conf));
+        member.inspection.config = member.config.clone().map(|_| MemberConfig::from_yaml(&conf));
     }
     context
 }

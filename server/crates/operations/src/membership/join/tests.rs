@@ -137,7 +137,7 @@ fn rejects_the_name_or_address_of_an_existing_member() {
 #[test]
 fn new_member_config_differs_from_the_template_only_in_member_specific_settings() {
     let mut context = sample::context(1, &[]);
-    context.members[0].config = Ok(MemberConfig::from_environment(
+    context.members[0].inspection.config = Ok(MemberConfig::from_environment(
         "ETCD_NAME=lab1\nETCD_DATA_DIR=/data/lab1.etcd\nETCD_WAL_DIR=/wal\nETCD_DISCOVERY_SRV=example.net\n\
          ETCD_LISTEN_PEER_URLS=https://0.0.0.0:2380\nETCD_LISTEN_METRICS_URLS=http://10.77.0.11:2381\n\
          ETCD_PEER_KEY_FILE=/etc/ssl/member-lab1-key.pem\nETCD_FORCE_NEW_CLUSTER=true\nETCD_LOG_LEVEL=warn\n",
@@ -198,7 +198,8 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
         TlsFiles { pairs: vec![pair], trust: vec![trust], ..TlsFiles::default() }
     };
     let mut context = sample::context(1, &[]);
-    context.members[0].config = Ok(MemberConfig::from_environment("ETCD_NAME=lab1\nETCD_PEER_CERT_ALLOWED_CN=peers\n"));
+    context.members[0].inspection.config =
+        Ok(MemberConfig::from_environment("ETCD_NAME=lab1\nETCD_PEER_CERT_ALLOWED_CN=peers\n"));
     let mut template = template(&context);
     template.tls = files("lab1", &["10.77.0.11", "lab1", "balancer.example.net"]);
     let new = join_plan(&context, &[4], &[]).new_members.remove(0);
@@ -234,7 +235,7 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
 #[test]
 fn new_member_config_rewrites_etcdctl_paths_and_omits_paths_to_missing_files() {
     let mut context = sample::context(1, &[]);
-    context.members[0].config = Ok(MemberConfig::from_environment(
+    context.members[0].inspection.config = Ok(MemberConfig::from_environment(
         "ETCD_NAME=lab1\nETCD_TRUSTED_CA_FILE=/ssl/ca-lab1.pem\nETCDCTL_CACERT=/ssl/ca-lab1.pem\n\
          ETCDCTL_CERT=/ssl/admin-lab1.pem\nETCDCTL_KEY=/ssl/admin-lab1-key.pem\n",
     ));
