@@ -2,9 +2,7 @@
 
 mod boot;
 mod claims;
-mod data_users;
 mod links;
-mod probe;
 mod reading;
 #[cfg(test)]
 pub(crate) mod sample;
@@ -13,16 +11,15 @@ mod trial;
 mod volumes;
 
 use crate::turns::join_hosts;
-pub(crate) use probe::LOG_LINES;
 pub use reading::ReadingRequest;
 
-use crate::config::MemberConfig;
 use crate::context::Planner;
-use crate::effect::{ClusterTarget, MemberTarget, StartChange};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, StartChange};
 use crate::error::CallError;
+use crate::inspection::process::data_users_argv;
+use crate::inspection::service::{self, quotable};
+use crate::inspection::{Inspection, Part};
 use futures::future::join_all;
-use probe::RepairFacts;
-pub(crate) use probe::opened_paths;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::listeners::{has_plain_listener, metrics_listener};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
@@ -31,13 +28,12 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::monitoring::changes::Reading;
 use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Data, Diagnosis, LogLine, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning,
-    pending_settings,
+    Cause, CauseKind, Data, Diagnosis, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning, pending_settings,
 };
 use quorate_domain::monitoring::findings::Protection;
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
-use quorate_remote::{Host, JournalEntry, RemoteError};
+use quorate_remote::{Host, RemoteError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,8 +75,8 @@ impl Symptoms {
 pub(crate) struct InspectedMember {
     pub record: ClusterMemberRecord,
     pub diagnosis: MemberDiagnosis,
-    /// `None` if the host could not be inspected.
-    pub host: Option<InspectedHost>,
+    /// Has no part, and no host, if the host could not be inspected.
+    pub inspection: Inspection,
 }
 
 impl InspectedMember {
@@ -90,31 +86,40 @@ impl InspectedMember {
         Some(pending_settings(inspection.running.as_ref()?, inspection.next.as_ref().ok()?))
     }
 
+    pub(crate) fn is_inspected(&self) -> bool {
+        self.inspection.process.is_ok()
+    }
+
+    /// Checks again, immediately before a start, that no other process uses the data.
+    pub(crate) fn unused_data_guard(&self) -> Option<Action> {
+        let (layout, config) = (&self.record.layout, self.inspection.config()?);
+        let otherwise = format!(
+            "another process is using the data of {}. Find out who runs it, and retry when their work is done",
+            self.record.name
+        );
+
+        let guard = Effect::Guard { condition: Condition::succeeds(data_users_argv(layout, config)), otherwise };
+        Some(Action::from(guard).unless(crate::service::of(layout).is_ready()))
+    }
+
     async fn may_span_two_processes(&self) -> bool {
-        let Some(InspectedHost { connection: Some(connection), facts, .. }) = &self.host else { return false };
+        let Inspection { connection: Some(connection), service: Ok(before), .. } = &self.inspection else {
+            return false;
+        };
         let depends_on_process =
             [CauseKind::PortInUse, CauseKind::PeerNetwork, CauseKind::Unverified, CauseKind::Stopped]
                 .into_iter()
                 .any(|kind| self.diagnosis.has(kind));
         depends_on_process
-            && crate::inspection::service::status(connection, &self.record.layout)
-                .await
-                .is_ok_and(|status| status.pid != facts.service_pid)
+            && service::status(connection, &self.record.layout).await.is_ok_and(|status| status.pid != before.pid)
     }
-}
-
-pub(crate) struct InspectedHost {
-    pub summary: HostSummary,
-    pub connection: Option<Arc<Host>>,
-    pub config: Option<MemberConfig>,
-    pub facts: RepairFacts,
 }
 
 /// The members as one diagnosis saw them, with their unredacted files.
 pub struct InspectedCluster(pub(crate) Vec<InspectedMember>);
 
 /// The result of a host inspection. If the host cannot be inspected, the error is the member's diagnosis.
-type HostResult = Result<(InspectedHost, MemberInspection), Box<MemberDiagnosis>>;
+type HostResult = Result<(Inspection, MemberInspection), Box<MemberDiagnosis>>;
 
 #[quorate_macros::boxed_futures]
 impl Planner {
@@ -226,7 +231,7 @@ impl Planner {
             return Err(Box::new(MemberDiagnosis { has_sudo_error: true, ..failed_diagnosis(problem) }));
         }
 
-        let read = Box::pin(async { probe::read(&connection, member, down, self.environment.now()).await });
+        let read = Box::pin(self.read_member(summary, connection.clone(), member, down));
         let failed = |error: CallError| MemberDiagnosis {
             has_sudo_error: error.remote().is_some_and(RemoteError::is_sudo_failure),
             ..failed_diagnosis(error.to_string())
@@ -236,8 +241,29 @@ impl Planner {
                 true => unreachable("its host does not respond to SSH".into()),
                 false => failed(error.into()),
             })?;
-        let (config, facts, inspection) = read.map_err(failed)?;
-        Ok((InspectedHost { summary, connection: Some(connection), config, facts }, inspection))
+        read.map_err(|error| Box::new(failed(error)))
+    }
+
+    async fn read_member(
+        &self,
+        host: HostSummary,
+        connection: Arc<Host>,
+        member: &ClusterMemberRecord,
+        down: bool,
+    ) -> Result<(Inspection, MemberInspection), CallError> {
+        let parts = [Part::Config, Part::Service];
+        let mut inspection = Inspection::read(Some(host), Ok(connection.clone()), &member.layout, &parts).await;
+        let has_new_image = match &inspection.config {
+            Ok(config) => config.cache_changed_image(&connection).await,
+            Err(_) => Ok(false),
+        };
+
+        let now = self.environment.now();
+        let mut summary = inspection.read_process(member, down, matches!(has_new_image, Ok(true)), now).await?;
+        if let Err(error) = has_new_image {
+            summary.unverified = Some(quotable(&format!("cannot read etcd's image: {error}")));
+        }
+        Ok((inspection, summary))
     }
 
     async fn diagnose_member(
@@ -246,14 +272,17 @@ impl Planner {
         member: &ClusterMemberRecord,
         host: HostResult,
     ) -> InspectedMember {
-        let result = |diagnosis, host| InspectedMember {
+        let result = |diagnosis, inspection| InspectedMember {
             record: member.clone(),
             diagnosis: MemberDiagnosis { member: member.name.clone(), host: member.host.clone(), ..diagnosis },
-            host,
+            inspection,
         };
         let (host, mut inspection) = match host {
             Ok(host) => host,
-            Err(diagnosis) => return result(*diagnosis, None),
+            Err(diagnosis) => {
+                let inspection = Inspection::failed(None, diagnosis.problem.as_str().into());
+                return result(*diagnosis, inspection);
+            }
         };
         let running = inspection.running.is_some();
         let down = cluster.symptoms.down.contains(&member.name);
@@ -265,7 +294,7 @@ impl Planner {
             inspection.link_faults = faults;
             foreign_cluster = id.filter(|(id, _)| cluster_id.is_some_and(|expected| expected != id));
         }
-        if let (Some(claim), Some(connection), Some(config)) =
+        if let (Some(claim), Some(connection), Ok(config)) =
             (inspection.log_claim().filter(|_| !running), &host.connection, &host.config)
         {
             let Symptoms { member_ids, last_indexes, .. } = cluster.symptoms;
@@ -304,23 +333,24 @@ impl Planner {
             now: self.environment.now(),
         };
         // A stop can leave the unit failed, for example because a container exits with 143.
-        let failed = input.inspection.has_failed() && host.facts.exit.is_none_or(|exit| !exit.deliberate);
+        let exit = host.process().and_then(|process| process.exit);
+        let failed = input.inspection.has_failed() && exit.is_none_or(|exit| !exit.deliberate);
         let (causes, input) = (input.causes(), Some(Box::new(input)));
         result(
             MemberDiagnosis {
                 running,
                 failed,
-                exit: host.facts.exit,
+                exit,
                 causes,
                 input,
                 metrics_listener,
                 tuning,
                 has_plain_listener,
                 protections,
-                clock_offset_millis: host.facts.clock_offset_millis,
+                clock_offset_millis: host.clock_offset_millis(),
                 ..MemberDiagnosis::default()
             },
-            Some(host),
+            host,
         )
     }
 
@@ -387,15 +417,6 @@ impl Planner {
             _ => Ok(None),
         }
     }
-}
-
-/// Removes secrets from a host's log line or error. All such text passes through here before a rule can quote it.
-fn quotable(text: &str) -> String {
-    quorate_domain::redaction::redact_message(text)
-}
-
-pub(crate) fn log_lines(entries: &[JournalEntry]) -> Vec<LogLine> {
-    entries.iter().map(|entry| LogLine { priority: entry.priority, text: quotable(&entry.message) }).collect()
 }
 
 fn is_login_error(error: &EtcdError) -> bool {

@@ -2,16 +2,23 @@
 //!
 //! An inspection changes nothing. Trial starts, network probes and the caching of tools are not part of it.
 
+mod directories;
 pub(crate) mod host;
+pub(crate) mod process;
 pub mod service;
 pub(crate) mod tls;
 
-use crate::config::MemberConfig;
+pub(crate) use directories::Directories;
+
+use crate::config::{MemberConfig, ReadError};
 use crate::error::CallError;
+use process::Process;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
 use quorate_remote::Host;
+use service::ServiceStatus;
 use std::sync::Arc;
+use tls::TlsFiles;
 
 const NOT_SELECTED: &str = "not inspected";
 
@@ -19,6 +26,7 @@ const NOT_SELECTED: &str = "not inspected";
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
     Config,
+    Service,
 }
 
 /// The parts of a member, each with its value or with the reason why it was not read.
@@ -29,12 +37,27 @@ pub(crate) struct Inspection {
     /// Whether the console can manage the member on its host, or why not.
     pub host_access: Result<(), CallError>,
     pub config: Result<MemberConfig, CallError>,
+    /// Whether the console cannot interpret the start command, which may still work.
+    pub is_config_unsupported: bool,
+    pub service: Result<ServiceStatus, CallError>,
+    pub tls: Result<TlsFiles, CallError>,
+    /// See [`Self::read_process`].
+    pub process: Result<Process, CallError>,
 }
 
 #[quorate_macros::boxed_futures]
 impl Inspection {
     pub fn failed(host: Option<HostSummary>, error: CallError) -> Self {
-        Self { host, connection: None, config: Err(error.clone()), host_access: Err(error) }
+        Self {
+            host,
+            connection: None,
+            config: Err(error.clone()),
+            is_config_unsupported: false,
+            service: Err(error.clone()),
+            tls: Err(error.clone()),
+            process: Err(error.clone()),
+            host_access: Err(error),
+        }
     }
 
     pub async fn read(
@@ -48,20 +71,40 @@ impl Inspection {
             Err(error) => return Self::failed(summary, error),
         };
         let host_access = layout.check_controllable().map_err(CallError::from);
+        let mut is_config_unsupported = false;
         let read_config = async {
             host_access.clone()?;
-            MemberConfig::read_layout(&host, layout).await
+            let config = MemberConfig::try_read_layout(&host, layout).await;
+            is_config_unsupported = matches!(config, Err(ReadError::Unsupported(_)));
+            config.map_err(CallError::from)
         };
-        let config = Part::Config.read(parts, read_config).await;
+        let (config, service) = tokio::join!(
+            Part::Config.read(parts, read_config),
+            Part::Service.read(parts, service::status(&host, layout)),
+        );
         if let Err(error @ CallError::Remote(_)) = config {
-            return Self::failed(summary, error);
+            return Self { service, ..Self::failed(summary, error) };
         }
 
-        Self { host: summary, connection: Some(host), host_access, config }
+        let unread = Self::failed(summary, NOT_SELECTED.into());
+        Self { connection: Some(host), host_access, config, is_config_unsupported, service, ..unread }
     }
 
     pub fn config(&self) -> Option<&MemberConfig> {
         self.config.as_ref().ok()
+    }
+
+    pub fn process(&self) -> Option<&Process> {
+        self.process.as_ref().ok()
+    }
+
+    pub fn clock_offset_millis(&self) -> i64 {
+        self.process().map_or(0, |process| process.clock_offset_millis)
+    }
+
+    /// Whether the service manager reports etcd as ready.
+    pub fn is_ready(&self) -> bool {
+        self.service.as_ref().is_ok_and(|status| status.ready)
     }
 }
 

@@ -17,8 +17,7 @@ use crate::diagnosis::InspectedMember;
 impl FileSet {
     /// The member's present files. `None` if its host was not inspected, or its configuration does not resolve.
     pub(crate) fn of(member: &InspectedMember) -> Option<Self> {
-        let host = member.host.as_ref()?;
-        Some(Self::new(host.config.as_ref()?, &host.facts.tls))
+        Some(Self::new(member.inspection.config()?, member.inspection.tls.as_ref().ok()?))
     }
 
     fn new(config: &MemberConfig, tls: &TlsFiles) -> Self {

@@ -2,9 +2,10 @@
 
 use crate::config::{FileRole, MemberConfig, Reversal};
 use crate::context::Planner;
-use crate::diagnosis::{InspectedCluster, InspectedHost, InspectedMember};
+use crate::diagnosis::{InspectedCluster, InspectedMember};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::CallError;
+use crate::inspection::Inspection;
 use crate::proven::{Circumstances, FileSet, Histories, History, ProvenSet, revert_target};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterRecord;
@@ -42,7 +43,7 @@ impl Planner {
     ) {
         for (member, result) in inspected.0.iter().zip(&mut diagnosis.members) {
             if result.reversion.is_some()
-                && let Some(InspectedHost { config: None, connection: Some(host), .. }) = &member.host
+                && let Inspection { config: Err(_), connection: Some(host), .. } = &member.inspection
                 && let Some(set) = histories.sets(record).get(&result.member).and_then(|sets| sets.first())
                 && let Ok(reversal) = Reversal::read(host, &member.record.layout, &set.files.config).await
                 && lacks_binary(host, &reversal.proven).await.unwrap_or(false)
@@ -75,8 +76,8 @@ impl Histories {
         let sets = self.sets(circumstances.record);
 
         for (member, result) in inspected.0.iter().zip(&mut diagnosis.members) {
-            let (Some(history), Some(sets), Some(_)) =
-                (self.0.get_mut(&result.member), sets.get(&result.member), &member.host)
+            let (Some(history), Some(sets), true) =
+                (self.0.get_mut(&result.member), sets.get(&result.member), member.is_inspected())
             else {
                 continue;
             };

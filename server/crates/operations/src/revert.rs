@@ -98,10 +98,10 @@ pub(crate) fn blocking_directories<'a>(
     member: &'a InspectedMember,
     proven: &'a FileSet,
 ) -> Vec<(&'a String, &'a Ownership, &'a Ownership)> {
-    let (Some(host), Some(input)) = (&member.host, &member.diagnosis.input) else { return Vec::new() };
+    let (Ok(tls), Some(input)) = (&member.inspection.tls, &member.diagnosis.input) else { return Vec::new() };
     let Ok(next) = &input.inspection.next else { return Vec::new() };
     let changed = proven.directories.iter().filter_map(|(path, old)| {
-        let now = host.facts.tls.directories.get(path).filter(|now| *now != old)?;
+        let now = tls.directories.get(path).filter(|now| *now != old)?;
         next.unreadable_files.iter().any(|(file, _)| Path::new(file).starts_with(path)).then_some((path, now, old))
     });
     changed.collect()
@@ -128,7 +128,7 @@ fn try_preview(
     set: &ProvenSet,
     record: &ClusterRecord,
 ) -> Result<Preview, Reason> {
-    let (Some(host), Some(input)) = (&member.host, &member.diagnosis.input) else { return Ok(Preview::default()) };
+    let Some(input) = &member.diagnosis.input else { return Ok(Preview::default()) };
     let listed = |member: &ClusterMemberRecord| Listed {
         name: member.name.clone(),
         peer_urls: vec![member.peer_url.clone()],
@@ -136,14 +136,14 @@ fn try_preview(
     };
     let mut facts = SettingFacts {
         proven: &set.files.settings,
-        present: host.config.as_ref().map(MemberConfig::settings),
+        present: member.inspection.config().map(MemberConfig::settings),
         member: &listed(&member.record),
         members: &Vec::from_iter(record.members.iter().map(listed)),
         database_bytes: 0,
         data: DataChoice::Proven,
         is_containerized: member.record.layout.is_containerized(),
     };
-    let Some(present) = &host.config else {
+    let Some(present) = member.inspection.config() else {
         facts.corrections()?;
         let files = set.files.config.iter().map(|file| file.path.clone()).collect();
         let running = input.inspection.running.as_ref().map(|etcd| with_known_settings(&set.files.settings, etcd));

@@ -7,6 +7,7 @@ use std::path::Path;
 /// etcd's quota when `quota-backend-bytes` is 0 or not set.
 const DEFAULT_QUOTA: u64 = 2 << 30;
 pub(crate) const DEFAULT_LISTENER: &str = "http://localhost:2379";
+pub(crate) const STANDARD_OUTPUTS: [&str; 3] = ["default", "stdout", "stderr"];
 
 /// The member's name, or etcd's default.
 pub(crate) fn name(config: &MemberConfig) -> &str {
@@ -41,4 +42,24 @@ pub(crate) fn smallest_quota<'a>(configs: impl Iterator<Item = &'a MemberConfig>
             Some(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
         };
     configs.map(quota).min().unwrap_or(DEFAULT_QUOTA)
+}
+
+pub(crate) fn log_files(config: &MemberConfig) -> impl Iterator<Item = &str> {
+    let outputs = config.get("log-outputs").into_iter().flat_map(|outputs| outputs.split(','));
+    let files =
+        outputs.filter(|output| is_log_file(output) && !output.starts_with("/dev/") && !config.is_calculated(output));
+    files.map(|path| path.trim_start_matches("file://"))
+}
+
+pub(crate) fn is_log_file(output: &str) -> bool {
+    !STANDARD_OUTPUTS.contains(&output) && output != "systemd/journal"
+}
+
+/// The files that etcd reads because of a setting.
+pub(crate) fn files_in<'a>(name: &str, value: &'a str) -> Vec<&'a str> {
+    match name {
+        "auth-token" => value.split(',').filter_map(|option| Some(option.split_once("-key=")?.1)).collect(),
+        _ if name.ends_with("-file") => vec![value],
+        _ => Vec::new(),
+    }
 }

@@ -51,13 +51,13 @@ impl Planner {
 
         let mut member =
             self.inspect_members(&record, &Symptoms::default()).await.pop().ok_or("the member was removed")?;
-        if member.host.is_none() && member.record.layout.check_controllable().is_ok() {
+        if !member.is_inspected() && member.record.layout.check_controllable().is_ok() {
             return Err(member.diagnosis.problem.into());
         }
         self.trials.judge(&mut member, &StartChange::default(), Reuse::Passed).await;
 
         let host = self.connect(member.record.host.as_ref().ok_or("its host is not registered")?, name).await?;
-        let (layout, config) = (&member.record.layout, member.host.as_ref().and_then(|host| host.config.as_ref()));
+        let (layout, config) = (&member.record.layout, member.inspection.config());
         let unit = if layout.is_static_pod() { "kubelet.service" } else { &layout.unit };
         let scope = Scope { unit: unit.into(), ..Scope::of(&member.record, config) };
         let inventory = HostInventory::read(&host, scope, &SUBJECTS, TIMEOUT).await?;

@@ -1,8 +1,8 @@
 //! Looks for a second source when a member's log claims that it was removed, or that its data is damaged.
 
 use crate::config::MemberConfig;
-use crate::config::settings;
 use crate::error::CallError;
+use crate::inspection::Directories;
 use crate::survivor::{self, DataDirState};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ClusterMemberRecord;
@@ -35,11 +35,10 @@ pub(super) async fn is_confirmed(
     config: &MemberConfig,
     witnesses: Witnesses<'_>,
 ) -> Result<bool, CallError> {
-    let config = config.outside_sandbox();
-    let data_dir = settings::data_dir(&config);
+    let directories = Directories::of(config);
 
     if claim == LogClaim::Removed {
-        let stored = survivor::stored_members(host, &data_dir).await?;
+        let stored = survivor::stored_members(host, &directories.data).await?;
         let own =
             stored.iter().find(|stored| stored.peer_urls.contains(&member.peer_url) || stored.name == member.name);
         return Ok(match own {
@@ -49,14 +48,14 @@ pub(super) async fn is_confirmed(
         });
     }
 
-    let state = survivor::inspect_data_dir(host, &data_dir, settings::wal_dir(&config).as_deref()).await?;
-    let DataDirState::Present(data) = state else { return Ok(false) };
+    let DataDirState::Present(data) = directories.read(host).await? else { return Ok(false) };
     if data.last.zip(witnesses.last_index).is_some_and(|(last, reported)| last.index.0 < reported) {
         return Ok(true);
     }
 
-    let tools = config.binary.rsplit_once('/').map_or("", |(directory, _)| directory);
-    let command = Command::script(CHECK_SCRIPT, &[&format!("{data_dir}/member/snap"), tools]);
+    let binary = config.outside_sandbox().binary;
+    let tools = binary.rsplit_once('/').map_or("", |(directory, _)| directory);
+    let command = Command::script(CHECK_SCRIPT, &[&format!("{}/member/snap", directories.data), tools]);
     let output = host.run(command.root().deadline(TIMEOUT)).await?.text().into_owned();
     Ok(shows_damage(&output, data.consistent_index.map(|index| index.0)))
 }

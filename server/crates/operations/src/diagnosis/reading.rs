@@ -1,12 +1,12 @@
 //! Reads what a member runs with, for its profile and its baseline. The files that the diagnosis has read are free.
 //! The host's inventory and the log cost commands, and are read only as far as those records need them.
 
-use super::probe::opened_paths;
-use super::{InspectedHost, InspectedMember, REQUEST_TIMEOUT, links, log_lines};
+use super::{InspectedMember, REQUEST_TIMEOUT, links};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::inspection::host::{HostInventory, Redactor, Scope, Subject, TOPICS, configuration, of_kind};
-use crate::inspection::service;
+use crate::inspection::process::{Process, opened_paths};
+use crate::inspection::service::{self, log_lines};
 use crate::survivor;
 use crate::turns::join_hosts;
 use futures::future::OptionFuture;
@@ -44,7 +44,7 @@ impl Planner {
         members: &mut [InspectedMember],
         request: &ReadingRequest<'_>,
     ) -> BTreeMap<String, Reading> {
-        if members.iter().all(|member| member.host.is_none()) {
+        if members.iter().all(|member| !member.is_inspected()) {
             return BTreeMap::new();
         }
 
@@ -92,15 +92,17 @@ impl Planner {
         member: &mut InspectedMember,
         request: &ReadingRequest<'_>,
     ) -> Option<(String, Reading)> {
-        let (name, inspected, redactor) = (&member.record.name, member.host.as_ref()?, Redactor(request.fingerprint));
-        let (connection, inspection) = (inspected.connection.as_ref()?, &member.diagnosis.input.as_ref()?.inspection);
-        let (process, started_at) =
-            inspected.facts.process.clone().filter(|_| member.diagnosis.running).unwrap_or_default();
+        let (name, inspected, redactor) =
+            (&member.record.name, member.inspection.process()?, Redactor(request.fingerprint));
+        let (connection, inspection) =
+            (member.inspection.connection.as_ref()?, &member.diagnosis.input.as_ref()?.inspection);
+        let (process, started_at) = inspected.start.clone().filter(|_| member.diagnosis.running).unwrap_or_default();
 
-        let (file_times, cause) = (inspected.facts.file_times.clone(), member.diagnosis.established_cause());
+        let (file_times, cause) = (inspected.file_times.clone(), member.diagnosis.established_cause());
         let mut reading =
-            Reading { at: inspected.facts.read_at, process, started_at, file_times, cause, ..Reading::default() };
-        configuration::add(&mut reading, inspected.config.as_ref(), &inspected.facts.tls, inspection, redactor);
+            Reading { at: inspected.read_at, process, started_at, file_times, cause, ..Reading::default() };
+        let (config, tls) = (member.inspection.config(), member.inspection.tls.as_ref().ok()?);
+        configuration::add(&mut reading, config, tls, inspection, redactor);
 
         let (unknown, health) = (Profile::default(), (request.health)(name));
         let profile = request.profiles.get(name).unwrap_or(&unknown);
@@ -144,14 +146,14 @@ impl Planner {
     }
 }
 
-fn scope(record: &ClusterRecord, member: &InspectedMember, inspected: &InspectedHost) -> Scope {
-    let (config, layout) = (inspected.config.as_ref(), &member.record.layout);
+fn scope(record: &ClusterRecord, member: &InspectedMember, inspected: &Process) -> Scope {
+    let (config, layout) = (member.inspection.config(), &member.record.layout);
     let mut scope = Scope {
         unit: if layout.is_containerized() { String::new() } else { layout.unit.clone() },
         // A unit that the console cannot interpret is the most likely one to have changed.
         needs_unit_files: config.is_none() && !layout.is_containerized() && !layout.unit.is_empty(),
-        pid: inspected.facts.pid.filter(|_| member.diagnosis.running).unwrap_or(0),
-        clock_offset_millis: inspected.facts.clock_offset_millis,
+        pid: inspected.pid.filter(|_| member.diagnosis.running).unwrap_or(0),
+        clock_offset_millis: inspected.clock_offset_millis,
         ..Scope::of(&member.record, config)
     };
 
@@ -172,19 +174,18 @@ fn scope(record: &ClusterRecord, member: &InspectedMember, inspected: &Inspected
 async fn read_log(
     host: &Host,
     member: &InspectedMember,
-    inspected: &InspectedHost,
+    inspected: &Process,
     since: Timestamp,
     fingerprint: Fingerprint<'_>,
 ) -> Result<Vec<Message>, RemoteError> {
     // The window ends when the command runs, which is later than the inspection.
-    let seconds = u32::try_from((inspected.facts.read_at.since(since) / 1000) + TIMEOUT.as_secs()).unwrap_or(u32::MAX);
+    let seconds = u32::try_from((inspected.read_at.since(since) / 1000) + TIMEOUT.as_secs()).unwrap_or(u32::MAX);
     let start = JournalStart::Matching { pattern: LOG_PATTERN, seconds, lines: MAX_LOG_LINES };
     let entries = service::logs(host, &member.record.layout, &start).await?;
 
-    let times =
-        entries.iter().map(|entry| Timestamp((entry.micros / 1000) as i64 - inspected.facts.clock_offset_millis));
+    let times = entries.iter().map(|entry| Timestamp((entry.micros / 1000) as i64 - inspected.clock_offset_millis));
     let mut log = Vec::from_iter(times.zip(log_lines(&entries)).filter(|(at, _)| *at >= since));
     let file_log = member.diagnosis.input.iter().flat_map(|input| &input.inspection.file_log);
-    log.extend(file_log.map(|line| (inspected.facts.read_at, line.clone())));
+    log.extend(file_log.map(|line| (inspected.read_at, line.clone())));
     Ok(messages(&log, fingerprint))
 }

@@ -1,6 +1,7 @@
 //! Sample inspections for planner tests.
 
-use super::{InspectedHost, InspectedMember, RepairFacts};
+use super::InspectedMember;
+use crate::inspection::Inspection;
 use crate::membership::sample;
 use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
 
@@ -9,12 +10,7 @@ pub(crate) fn stopped_members() -> Vec<InspectedMember> {
     let members = sample::context(3, &[]).members.into_iter().map(|member| InspectedMember {
         diagnosis: MemberDiagnosis { member: member.name(), ..MemberDiagnosis::default() },
         record: member.record.unwrap(),
-        host: Some(InspectedHost {
-            summary: member.inspection.host.unwrap(),
-            connection: None,
-            config: member.inspection.config.ok(),
-            facts: RepairFacts::default(),
-        }),
+        inspection: Inspection { tls: Ok(Default::default()), process: Ok(Default::default()), ..member.inspection },
     });
     members.collect()
 }

@@ -74,7 +74,7 @@ fn tried_change<'a>(effect: &'a Effect, name: &str) -> Option<&'a StartChange> {
 impl InspectedMember {
     /// Why the member must not be restarted. A member that is already stopped loses nothing by a failed start.
     fn restart_blocker(&self, tolerated: &[CauseKind]) -> Option<&Cause> {
-        let is_running = self.diagnosis.running || self.host.as_ref().is_some_and(|host| host.facts.is_ready);
+        let is_running = self.diagnosis.running || self.inspection.is_ready();
         let blocks_restart = |cause: &&Cause| {
             is_running
                 || self.volume_change().is_some()
@@ -85,9 +85,9 @@ impl InspectedMember {
 
     /// Why the inspection could not decide whether the member would come back.
     pub(super) fn doubt(&self) -> Option<Cause> {
-        match self.host {
-            Some(_) => self.diagnosis.causes.iter().find(|cause| cause.kind == CauseKind::Unverified).cloned(),
-            None => Some(Cause::unverified(&self.diagnosis.problem)),
+        match self.is_inspected() {
+            true => self.diagnosis.causes.iter().find(|cause| cause.kind == CauseKind::Unverified).cloned(),
+            false => Some(Cause::unverified(&self.diagnosis.problem)),
         }
     }
 
@@ -115,7 +115,7 @@ impl InspectedMember {
             lane.actions.insert(0, StartChange::default().guard(cluster, name));
         }
 
-        let config = self.host.as_ref().and_then(|host| host.config.as_ref());
+        let config = self.inspection.config();
         for action in &mut lane.actions {
             if let Effect::Guard { condition: Condition::WouldRestart { member, tolerated, files, .. }, .. } =
                 &mut action.effect
@@ -193,7 +193,7 @@ impl Planner {
         let Some(mut member) = self.inspect_members(&record, &Symptoms::default()).await.pop() else {
             return Ok(Ok(None));
         };
-        if member.host.is_none() {
+        if !member.is_inspected() {
             // The executor repeats the guard while the host reboots.
             return Err(OperationError::MemberDown(format!("{name}: {}", member.diagnosis.problem).into()));
         }

@@ -2,45 +2,24 @@
 
 mod overrides;
 
-pub(super) use overrides::{files_in, log_files};
-
 use super::{InspectedMember, quotable};
 use crate::config::{MemberConfig, SettingChange};
 use crate::context::{TrialResults, Trials};
 use crate::effect::StartChange;
+use crate::inspection::Inspection;
+use crate::inspection::process::{RunningMember, settings_with_files};
 use crate::listen_check;
 use quorate_domain::HostId;
-use quorate_domain::clusters::config::Settings;
 use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, LogLine, MemberDiagnosis, Trial, exit_reason};
 use quorate_remote::{Command, Host};
 use sha2::{Digest, Sha256};
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-const SCRIPT: &str = concat!(include_str!("member.sh"), include_str!("trial.sh"));
+const SCRIPT: &str = concat!(include_str!("../inspection/process/member.sh"), include_str!("trial.sh"));
 const TIMEOUT: Duration = Duration::from_secs(45);
 const REJECTED_STATUS: i32 = 3;
 const RESULTS_PER_HOST: usize = 16;
-
-/// The facts about a running member that a trial needs.
-#[cfg_attr(test, derive(Default))]
-pub(crate) struct RunningMember {
-    pub pid: u32,
-    /// The known settings of the process.
-    pub settings: Settings,
-    /// Whether the installed binary is etcd 3.4.
-    pub is_3_4: bool,
-    /// Whether the next start may differ from the process.
-    pub differs: bool,
-    /// The change times of the files that settings name, and the access to the log file.
-    pub file_changes: String,
-    /// The change time of the installed binary.
-    pub binary_change: Option<f64>,
-    /// Whether a trial takes neither mounts nor credentials from the process.
-    pub is_unconfined: bool,
-    /// A path that the unit will mount, but that the process does not see.
-    pub new_mount: Option<String>,
-}
 
 /// Which earlier results replace an identical trial.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,11 +33,13 @@ impl Trials {
     /// Tries the member's next start with `change`, if it differs from the running process, and adds the result to the
     /// member's diagnosis.
     pub(super) async fn judge(&self, member: &mut InspectedMember, change: &StartChange, reuse: Reuse) {
-        let Some(host) = &member.host else { return };
-        let (Some(connection), Some(config), Some(running)) = (&host.connection, &host.config, &host.facts.running)
+        let Inspection {
+            host: Some(host), connection: Some(connection), config: Ok(config), process: Ok(process), ..
+        } = &member.inspection
         else {
             return;
         };
+        let Some(running) = &process.running else { return };
         if (!running.differs && change.is_empty()) || member.diagnosis.explains_failed_trial() {
             return;
         }
@@ -75,19 +56,19 @@ impl Trials {
         let attempt = async {
             let config = changed.as_ref()?;
             let (command, digest) = command(config, running, change.binary.as_deref())?;
-            let earlier = self.find(&host.summary.id, digest);
+            let earlier = self.find(&host.id, digest);
             if let Some(trial) = earlier.filter(|trial| reuse == Reuse::All || *trial == Trial::Passed) {
                 return Ok(trial);
             }
 
             let trial = run(connection, config, command).await?;
-            self.insert(&host.summary.id, digest, trial.clone());
+            self.insert(&host.id, digest, trial.clone());
             Ok::<_, String>(trial)
         };
         let trial = Box::pin(attempt).await.unwrap_or_else(|reason| Trial::Undecided(quotable(&reason)));
 
         let config = changed.as_ref().unwrap_or(config);
-        member.diagnosis.add_trial(&trial, &super::probe::settings_with_files(config), &running.settings);
+        member.diagnosis.add_trial(&trial, &settings_with_files(config), &running.settings);
         if change.is_empty() {
             member.diagnosis.withhold_partial_fixes();
         }

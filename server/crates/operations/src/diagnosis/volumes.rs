@@ -4,7 +4,8 @@ use super::{HostResult, InspectedMember, REQUEST_TIMEOUT, Symptoms};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::inspection::host::{HostInventory, Scope, Subject, directories};
+use crate::inspection::Directories;
+use crate::inspection::host::{HostInventory, Scope, Subject};
 use crate::plan::{Plan, StepRole};
 use crate::service;
 use quorate_domain::clusters::baseline::{Baseline, Moment, VolumeChange};
@@ -63,13 +64,13 @@ impl Planner {
         &self,
         host: &Host,
         member: &ClusterMemberRecord,
-        directories: Vec<String>,
+        directories: &Directories,
         running_in: Option<&ClusterRecord>,
     ) -> Result<Option<VolumeChange>, CallError> {
         let known = self.clusters.baseline(member, Moment::Healthy).await?;
         let Some(known) = known.filter(Baseline::has_data_disk) else { return Ok(None) };
 
-        let scope = Scope { directories, ..Scope::default() };
+        let scope = Scope { directories: directories.to_vec(), ..Scope::default() };
         let mut state = HostInventory::read(host, scope, &[Subject::VOLUMES], TIMEOUT).await?.volumes()?;
         if let Some(record) = running_in.filter(|_| known.absent_volume(&state).is_some()) {
             state.revision = self.revision_of(record, member).await;
@@ -87,7 +88,8 @@ impl Planner {
         let (host, mut inspection) = self.inspect_host(member, down).await?;
         if let Some(connection) = &host.connection {
             let running_in = inspection.running.is_some().then_some(record);
-            match self.absent_volume(connection, member, directories(member, host.config.as_ref()), running_in).await {
+            let directories = Directories::of_or(host.config(), &member.data_dir);
+            match self.absent_volume(connection, member, &directories, running_in).await {
                 Ok(None) => {}
                 Ok(Some(change)) => inspection.data = Some(Data::OtherVolume(change)),
                 Err(error) => {

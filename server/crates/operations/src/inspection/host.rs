@@ -1,5 +1,5 @@
 //! Reads a member's host in one command, with a sampler for each subject. A member's profile, its baseline, the checks
-//! before a reboot and the firewall steps all select their subjects from here, and a diagnosis adds some to its probe.
+//! before a reboot and the firewall steps all select their subjects from here, and the process part runs some.
 //! Changes nothing.
 
 pub(crate) mod configuration;
@@ -16,8 +16,8 @@ mod units;
 
 pub(crate) use redactor::{Redactor, of_kind};
 
+use super::Directories;
 use crate::config::MemberConfig;
-use crate::config::settings;
 use crate::error::CallError;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::changes::{Reading, Topic};
@@ -95,7 +95,7 @@ impl Scope {
     pub fn of(member: &ClusterMemberRecord, config: Option<&MemberConfig>) -> Self {
         let container = member.layout.container.as_ref();
         Self {
-            directories: directories(member, config),
+            directories: Directories::of_or(config, &member.data_dir).to_vec(),
             engine: container.map(|container| container.engine.clone()).unwrap_or_default(),
             container: container.map(|container| container.name.clone()).unwrap_or_default(),
             user: config.filter(|config| !config.is_containerized()).map_or("root", |config| &config.user).to_owned(),
@@ -132,14 +132,6 @@ impl Scope {
             if self.needs_unit_files { "yes".into() } else { String::new() },
         ];
         fixed.into_iter().chain(self.paths.iter().cloned()).collect()
-    }
-}
-
-/// The member's data and WAL directories, as paths on its host.
-pub(crate) fn directories(member: &ClusterMemberRecord, config: Option<&MemberConfig>) -> Vec<String> {
-    match config.map(MemberConfig::outside_sandbox) {
-        Some(config) => [settings::data_dir(&config)].into_iter().chain(settings::wal_dir(&config)).collect(),
-        None => vec![member.data_dir.clone()],
     }
 }
 

@@ -6,12 +6,15 @@ use crate::service::systemd::Systemd;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::{Layout, UnitState};
+use quorate_domain::monitoring::diagnosis::LogLine;
 use quorate_domain::redaction::redact_message;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of log lines to read: enough for a panic with its stack trace, and the start that follows it.
+pub(crate) const LOG_LINES: u32 = 200;
 
 /// Prints the state of the unit `$1`, and whether the hold file `$2` exists.
 const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState,MainPID,NRestarts -- "$1"
@@ -131,6 +134,15 @@ pub async fn search_log_file(
 
     let is_recent = |entry: &JournalEntry| now - entry.micros as f64 / 1e6 <= f64::from(*seconds);
     Ok(text.lines().filter_map(parse_container_log_line).filter(is_recent).collect())
+}
+
+/// Removes secrets from a host's log line or error. All such text passes through here before a rule can quote it.
+pub(crate) fn quotable(text: &str) -> String {
+    redact_message(text)
+}
+
+pub(crate) fn log_lines(entries: &[JournalEntry]) -> Vec<LogLine> {
+    entries.iter().map(|entry| LogLine { priority: entry.priority, text: quotable(&entry.message) }).collect()
 }
 
 fn property<'a>(text: &'a str, name: &str) -> &'a str {

@@ -15,6 +15,7 @@ use crate::context::Planner;
 use crate::effect::{Action, ClusterUpdate, Condition, Effect, LaneLocation, Run, StartChange};
 use crate::error::{CallError, PlanError};
 use crate::firewall::rename_ledger;
+use crate::inspection::Directories;
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Fallback, Lane, Plan, Step};
 use crate::service::STOP_TIMEOUT_SECONDS;
@@ -27,7 +28,7 @@ use quorate_domain::operations::moves::MoveDataParams;
 use quorate_domain::operations::plan::{Check, Verdict};
 use std::collections::BTreeSet;
 use std::path::Path;
-use transfer::{Directories, Transfer, has_files_guard, is_copying};
+use transfer::{Transfer, has_files_guard, is_copying};
 
 const KIND: OperationKind = OperationKind::MoveData;
 const EXITED_SCRIPT: &str = include_str!("move_data/exited.sh");

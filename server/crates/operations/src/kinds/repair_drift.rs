@@ -45,9 +45,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<
     }
     let (mut repairs, download_url) = (Vec::new(), planner.environment.download_url());
     for member in diagnosed.iter().filter(|member| params.members.is_empty() || names.contains(&member.record.name)) {
-        if let Some(host) = member.host.as_ref().filter(|_| member.diagnosis.repairs().next().is_some()) {
-            let work = Box::pin(causes::actions(member, host, &download_url, &params.token)).await;
-            repairs.push(CauseRepair { member, host: &host.summary, work });
+        if let Some(host) = member.inspection.host.as_ref().filter(|_| member.diagnosis.repairs().next().is_some()) {
+            let work = Box::pin(causes::actions(member, &download_url, &params.token)).await;
+            repairs.push(CauseRepair { member, host, work });
         }
     }
 
@@ -128,7 +128,7 @@ fn build_plan(
             !diagnosis.running && diagnosis.can_start_after_repair() && diagnosis.repairs().next().is_none()
         };
         members_to_start.extend(diagnosed.iter().filter(stopped));
-        let hosts = diagnosed.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
+        let hosts = diagnosed.iter().filter_map(|member| member.inspection.host.as_ref());
         (plan.hosts, plan.logins) = hosts.map(|host| (host.id.clone(), login(host))).unzip();
     }
     let exited: Vec<_> =
@@ -331,7 +331,7 @@ pub(crate) mod tests {
             .iter()
             .map(|member| CauseRepair {
                 member,
-                host: &member.host.as_ref().expect("a host").summary,
+                host: member.inspection.host.as_ref().expect("a host"),
                 work: Ok(ReversibleActions::default()),
             })
             .collect();

@@ -15,12 +15,12 @@ use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, StartChange};
 use crate::error::{CallError, PlanError};
+use crate::inspection::Directories;
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
 use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use crate::steps::{ReversibleActions, start_marker, start_marker_path};
-use host::Directories;
 use quorate_domain::clusters::config::quota_bytes;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
@@ -126,7 +126,7 @@ fn build_plan(
     if reverts.is_empty() {
         return Ok(plan);
     }
-    let hosts = members.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
+    let hosts = members.iter().filter_map(|member| member.inspection.host.as_ref());
     plan.logins = hosts.map(login).collect();
 
     let started = add_first_steps(&mut plan, &context, &mut members, &reverts, params);
@@ -217,7 +217,8 @@ fn add_first_steps(
 ) -> Vec<String> {
     let (mut lanes, mut started) = (Vec::new(), Vec::new());
     for member in members.iter_mut() {
-        let InspectedMember { record, diagnosis, host: Some(host), .. } = member else { continue };
+        let InspectedMember { record, diagnosis, inspection } = member;
+        let Some(location) = inspection.host.as_ref().map(LaneLocation::for_host) else { continue };
         let name = record.name.clone();
         let Some(revert) = reverts.iter().find(|revert| revert.name == name) else {
             // Quorum may also need the members that are only stopped.
@@ -234,13 +235,13 @@ fn add_first_steps(
                 // A crash loop could otherwise start etcd with only some of the files.
                 let (service, directories) = (service::of(&record.layout), Directories::of(&revert.config));
                 let is_stopped = service.is_stopped(&directories.data, crate::restoring::ports(record));
-                prepare = vec![directories.data_guard(), service.stop(STOP_TIMEOUT_SECONDS).unless(is_stopped)];
-                host.config = Some(revert.config.clone());
+                prepare = vec![host::data_guard(&directories), service.stop(STOP_TIMEOUT_SECONDS).unless(is_stopped)];
+                inspection.config = Ok(revert.config.clone());
                 started.push(name);
             }
         }
         let (begin, not_started) = revert.begin(prepare, &params.token);
-        let lane = Lane::new(LaneLocation::for_host(&host.summary), begin.then(revert.files.clone()));
+        let lane = Lane::new(location, begin.then(revert.files.clone()));
         lanes.push(Lane { undo_unless: Some(not_started), ..lane });
     }
     if !lanes.is_empty() {
@@ -253,8 +254,8 @@ fn add_first_steps(
     plan.checks.extend(start_members::last_exit_checks(&Vec::from_iter(only_stopped.copied())));
     for mut step in start_members::start_steps(&context.record, members, &starting) {
         for (lane, member) in step.lanes.iter_mut().zip(&starting) {
-            let config = member.host.as_ref().and_then(|host| host.config.as_ref());
-            lane.actions.splice(..0, config.map(|config| Directories::of(config).data_guard()));
+            let config = member.inspection.config();
+            lane.actions.splice(..0, config.map(|config| host::data_guard(&Directories::of(config))));
         }
         plan.steps.push(step);
     }
@@ -309,7 +310,7 @@ fn restart_step(
         rolls_back: true,
         undo_unless: Some(not_started),
         diagnose: vec![service::of(&member.record.layout).log_tail_command()],
-        ..Lane::new(LaneLocation::for_host(&member.host.as_ref()?.summary), work)
+        ..Lane::new(LaneLocation::for_host(member.inspection.host.as_ref()?), work)
     };
     Some(Step::new(
         format!("restart_{name}"),

@@ -63,7 +63,7 @@ fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[Inspected
     // If the user named no members, a member that cannot start is skipped with a warning instead of failing the plan.
     let blocked_verdict = if params.members.is_empty() { Verdict::Warn } else { Verdict::Fail };
     for member in members.iter().filter(|m| params.members.is_empty() || params.members.contains(&m.record.name)) {
-        let (verdict, message, advice) = match (member.diagnosis.blockers().next(), &member.host) {
+        let (verdict, message, advice) = match (member.diagnosis.blockers().next(), &member.inspection.host) {
             (_, None) if member.record.host.is_some() && member.record.layout.check_controllable().is_err() => (
                 blocked_verdict,
                 member.diagnosis.problem.as_str(),
@@ -88,7 +88,7 @@ fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[Inspected
     let names: Vec<&str> = starting.iter().map(|member| member.record.name.as_str()).collect();
     let title =
         format!("{}: start {}", record.name, if names.is_empty() { "members".into() } else { names.join(", ") });
-    let hosts = || starting.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
+    let hosts = || starting.iter().filter_map(|member| member.inspection.host.as_ref());
     Ok(Plan {
         hosts: hosts().map(|host| host.id.clone()).collect(),
         logins: hosts().map(login).collect(),
@@ -116,7 +116,7 @@ pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], start
                 .push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_TIMEOUT_SECONDS }.into());
             actions.push(membership::wait_for_agreement(&target, &others.collect::<Vec<_>>()));
         }
-        let location = LaneLocation::for_host(&member.host.as_ref()?.summary);
+        let location = LaneLocation::for_host(member.inspection.host.as_ref()?);
         // No rollback: stopping the member again could only cost quorum.
         let lane = Lane::new(location, ReversibleActions { actions, undo: Vec::new() });
         Some(Lane { diagnose: vec![service.log_tail_command()], ..lane })

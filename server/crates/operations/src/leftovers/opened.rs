@@ -3,9 +3,9 @@
 use crate::config::MemberConfig;
 use crate::config::settings::{data_dir, wal_dir};
 use crate::context::Planner;
-use crate::diagnosis::opened_paths;
 use crate::discover::installed_servers;
 use crate::error::CallError;
+use crate::inspection::process::opened_paths;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
 use quorate_remote::Command;

@@ -30,13 +30,13 @@ pub struct Circumstances<'a> {
 /// `None` if the member's host was not inspected.
 pub(super) fn observe(member: &InspectedMember, circumstances: &Circumstances<'_>) -> Option<Observation> {
     let Circumstances { record, view, is_at_rest, failures, successes, .. } = *circumstances;
-    let (name, facts) = (&member.record.name, &member.host.as_ref()?.facts);
+    let (name, facts) = (&member.record.name, member.inspection.process()?);
     let inspection = &member.diagnosis.input.as_ref()?.inspection;
     let files = FileSet::of(member);
     // A new, empty cluster at the same endpoint neither proves a set nor ends one.
     let has_its_data = view.loss.as_ref().is_none_or(|loss| loss.severity < Severity::Critical);
 
-    let process = facts.process.clone().filter(|_| member.diagnosis.running);
+    let process = facts.start.clone().filter(|_| member.diagnosis.running);
     let process = process.map(|(id, started_at)| Process { id, started_at });
     // An earlier poll says nothing about this process.
     let polled_at = view.members.iter().find(|seen| seen.name == *name).and_then(|seen| seen.last_seen);

@@ -63,7 +63,7 @@ pub(crate) fn widened_access(
     cas: &CaFiles,
     now: Timestamp,
 ) -> Vec<String> {
-    let present = member.host.as_ref().and_then(|host| host.config.as_ref());
+    let present = member.inspection.config();
     let running = member.diagnosis.input.as_ref().and_then(|input| input.inspection.running.as_ref());
     let settings = match (present, running) {
         (None, Some(process)) => with_known_settings(after.settings(), process),
@@ -133,7 +133,7 @@ mod tests {
     fn settings_are_compared_with_the_members_present_files() {
         let mut members = stopped_members();
         let [strict, loose] = ["ETCD_CLIENT_CERT_AUTH=true\n", "ETCD_NAME=a\n"].map(MemberConfig::from_environment);
-        members[0].host.as_mut().unwrap().config = Some(strict.clone());
+        members[0].inspection.config = Ok(strict.clone());
         let widened = |after: &MemberConfig| {
             widened_access(&members[0], &members, (after, &FileSet::default()), &CaFiles::default(), NOW)
         };
@@ -145,7 +145,7 @@ mod tests {
     fn unit_directives_are_compared_too() {
         let mut members = stopped_members();
         let filtered = MemberConfig::from_unit("[Service]\nExecStart=/usr/bin/etcd\nIPAddressDeny=any\n");
-        members[0].host.as_mut().unwrap().config = Some(filtered);
+        members[0].inspection.config = Ok(filtered);
         let after = MemberConfig::from_unit("[Service]\nExecStart=/usr/bin/etcd\n");
         let widened = widened_access(&members[0], &members, (&after, &FileSet::default()), &CaFiles::default(), NOW);
         assert_eq!(widened, ["IPAddressDeny would be less strict"]);

@@ -90,7 +90,7 @@ impl MemberConfig {
         assignments
     }
 
-    /// The arguments of `diagnosis/member.sh`.
+    /// The arguments of `inspection/process/member.sh`.
     pub(crate) fn identity_arguments(&self, pid: u32) -> [String; 5] {
         let sandbox = &self.resolved.sandbox;
         let kind = match sandbox {

@@ -25,7 +25,7 @@ impl Planner {
         let inspected =
             self.inspect_members(&alone, &Symptoms::default()).await.pop().ok_or("the member was removed")?;
 
-        let (member, config) = (&inspected.record, inspected.host.as_ref().and_then(|host| host.config.as_ref()));
+        let (member, config) = (&inspected.record, inspected.inspection.config());
         let inventory = self.read_state(member, Scope::of(member, config)).await?;
         let mut state = inventory.volumes()?;
         if inspected.is_sound() {

@@ -3,6 +3,7 @@
 //! etcd runs twice. The first run only validates, so it keeps every setting that writes nothing. The second run serves
 //! as a new single-member cluster.
 
+use crate::config::settings::{STANDARD_OUTPUTS, files_in, is_log_file, log_files};
 use crate::config::{MemberConfig, SettingChange};
 use crate::shell::quote;
 use quorate_domain::clusters::config::Settings;
@@ -13,7 +14,6 @@ use std::net::IpAddr;
 /// The scratch directory, which `trial.sh` keeps open.
 const SCRATCH: &str = "/proc/self/fd/9";
 const PEER_URL: &str = "http://127.0.0.1:2380";
-const STANDARD_OUTPUTS: [&str; 3] = ["default", "stdout", "stderr"];
 
 type Overrides<'a> = BTreeMap<&'a str, Option<String>>;
 
@@ -157,26 +157,6 @@ fn redirect_log(outputs: &str) -> String {
     };
     let outputs: BTreeSet<String> = outputs.iter().enumerate().map(redirect).chain(["stderr".to_owned()]).collect();
     Vec::from_iter(outputs).join(",")
-}
-
-pub(in crate::diagnosis) fn log_files(config: &MemberConfig) -> impl Iterator<Item = &str> {
-    let outputs = config.get("log-outputs").into_iter().flat_map(|outputs| outputs.split(','));
-    let files =
-        outputs.filter(|output| is_log_file(output) && !output.starts_with("/dev/") && !config.is_calculated(output));
-    files.map(|path| path.trim_start_matches("file://"))
-}
-
-fn is_log_file(output: &str) -> bool {
-    !STANDARD_OUTPUTS.contains(&output) && output != "systemd/journal"
-}
-
-/// The files that etcd reads because of a setting.
-pub(in crate::diagnosis) fn files_in<'a>(name: &str, value: &'a str) -> Vec<&'a str> {
-    match name {
-        "auth-token" => value.split(',').filter_map(|option| Some(option.split_once("-key=")?.1)).collect(),
-        _ if name.ends_with("-file") => vec![value],
-        _ => Vec::new(),
-    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! Lets a member leave a full disk. The move writes small files there before it copies anything.
 
-use super::transfer::Directories;
 use crate::effect::{Action, Condition, Run};
 use crate::error::CallError;
+use crate::inspection::Directories;
 use crate::service::{STOP_TIMEOUT_SECONDS, ServiceManager};
 use crate::steps::{ReversibleActions, start_marker, start_marker_path};
-use crate::survivor::wal_dir_of;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Command, Host};
 
@@ -13,7 +12,7 @@ const SCRIPT: &str = include_str!("full_disk.sh");
 const STEP: &str = "copy_data";
 
 fn command(verb: &str, old: &Directories) -> Run {
-    Run::new(["/bin/sh", "-c", SCRIPT, "full-disk", verb, &old.data, &wal_dir_of(&old.data, old.wal.as_deref())])
+    Run::new(["/bin/sh", "-c", SCRIPT, "full-disk", verb, &old.data, &old.wal_dir()])
 }
 
 pub(super) async fn check(host: &Host, member: &str, old: &Directories) -> Result<Option<Check>, CallError> {

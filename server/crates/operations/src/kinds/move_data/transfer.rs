@@ -2,6 +2,7 @@
 
 use crate::effect::{Action, Condition, Effect, Run};
 use crate::error::CallError;
+use crate::inspection::Directories;
 use crate::steps::restore::processing_timeout_seconds;
 use quorate_domain::operations::acceptance::{NO_BOOT_MOUNT, UNSAFE_DISK};
 use quorate_domain::operations::moves::file_system_risk;
@@ -11,14 +12,6 @@ use quorate_remote::{Command, Host};
 
 const FILES_SCRIPT: &str = include_str!("files.sh");
 const INSPECT_SCRIPT: &str = include_str!("inspect.sh");
-
-/// Where a member keeps its data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Directories {
-    pub data: String,
-    /// `None` if the WAL is in the data directory.
-    pub wal: Option<String>,
-}
 
 /// One of the two directories that have etcd's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +41,7 @@ impl Directories {
         [place(&self.data, "snap", "/member/snap"), wal]
     }
 
-    pub fn transfers_to(&self, new: &Self, token: &str) -> Vec<Transfer> {
+    pub(super) fn transfers_to(&self, new: &Self, token: &str) -> Vec<Transfer> {
         let pairs = self.places(token).into_iter().zip(new.places(token));
         pairs
             .filter(|(from, to)| from.files != to.files)

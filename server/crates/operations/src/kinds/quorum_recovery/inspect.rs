@@ -3,16 +3,16 @@
 
 use super::voters;
 use crate::context::Planner;
-use crate::diagnosis::{LOG_LINES, log_lines};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::inspection::service;
+use crate::inspection::Directories;
+use crate::inspection::service::{self, LOG_LINES, log_lines};
 use crate::membership::{self, host_of};
 use crate::quorum_probe::PLAN_SILENCE;
 use crate::restoring::inspect::{MemberHost, inspect_host};
 use crate::restoring::{self};
 use crate::steps::binaries::Release;
-use crate::survivor::{self, DataDirState};
+use crate::survivor::DataDirState;
 use futures::future::join_all;
 use quorate_domain::backups::good_data::{Catalog, GoodData};
 use quorate_domain::backups::snapshots::{
@@ -359,8 +359,8 @@ async fn read_status_and_data(
         return Ok((status, Err("data directory unknown".into())));
     }
     let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
-    let directories: Vec<String> = [member.data_dir.as_str()].into_iter().chain(wal).map(String::from).collect();
-    match planner.absent_volume(&host, member, directories, None).await {
+    let directories = Directories { data: member.data_dir.clone(), wal: wal.map(String::from) };
+    match planner.absent_volume(&host, member, &directories, None).await {
         Ok(Some(change)) if change.is_missing => {
             return Ok((status, Ok(DataDirState::Unmounted { mount_point: change.mount_point })));
         }
@@ -368,7 +368,7 @@ async fn read_status_and_data(
         Err(error) => return Ok((status, Err(error))),
     }
 
-    let mut data = survivor::inspect_data_dir(&host, &member.data_dir, wal).await;
+    let mut data = directories.read(&host).await;
     // Only a few database pages were read. etcd's own startup error reveals damage in the other pages.
     if let Ok(DataDirState::Present(data)) = &mut data
         && data.db_problem.is_empty()

@@ -2,8 +2,9 @@
 
 use crate::config::settings;
 use crate::config::{MemberConfig, SettingChange};
-use crate::diagnosis::{InspectedHost, InspectedMember};
+use crate::diagnosis::InspectedMember;
 use crate::effect::Run;
+use crate::inspection::Inspection;
 use crate::provision::{ArchiveTarget, resolve_archives};
 use crate::service;
 use crate::steps::{ReversibleActions, binaries, files};
@@ -25,11 +26,10 @@ done"#;
 /// The actions that remove a member's repairable causes. The error says why that is not possible.
 pub(super) async fn actions(
     member: &InspectedMember,
-    host: &InspectedHost,
     download_url: &str,
     token: &str,
 ) -> Result<ReversibleActions, String> {
-    let config = || host.config.as_ref().ok_or("its configuration cannot be read");
+    let config = || member.inspection.config().ok_or("its configuration cannot be read");
     let (mut work, mut changes) = (ReversibleActions::default(), Vec::<SettingChange>::new());
     for repair in member.diagnosis.repairs() {
         // Ownership has no rollback, because the previous state only kept etcd from starting.
@@ -40,7 +40,9 @@ pub(super) async fn actions(
             }
             Repair::DataOwner => fix_data_ownership(config()?),
             Repair::FileOwner(path) => run(&["chown", &config()?.user, path]).then(run(&["chmod", "u+r", path])),
-            Repair::Binary(version) => reinstall_binaries(host, config()?, *version, download_url, token).await?,
+            Repair::Binary(version) => {
+                reinstall_binaries(&member.inspection, config()?, *version, download_url, token).await?
+            }
             Repair::Enable => service::of(&member.record.layout).enable(),
             Repair::RemoveStartTimeout => remove_start_timeout(&member.record.layout.unit, token),
             Repair::Unmask => {
@@ -81,13 +83,13 @@ fn fix_data_ownership(config: &MemberConfig) -> ReversibleActions {
 
 /// Installs the release, so that the tools match too. Without a release archive, copies the running binary.
 async fn reinstall_binaries(
-    host: &InspectedHost,
+    inspection: &Inspection,
     config: &MemberConfig,
     version: Version,
     download_url: &str,
     token: &str,
 ) -> Result<ReversibleActions, String> {
-    let (facts, binary) = (&host.facts, &config.binary);
+    let (facts, binary) = (inspection.process.as_ref()?, &config.binary);
     for source in [BinarySource::Download, BinarySource::Push] {
         let transfer = if source == BinarySource::Push { binaries::push } else { binaries::download };
         let params = InstallParams {
@@ -96,7 +98,8 @@ async fn reinstall_binaries(
             download_url: download_url.into(),
             ..InstallParams::new("", Vec::new())
         };
-        let archive_target = ArchiveTarget { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
+        let archive_target =
+            ArchiveTarget { host: inspection.connection.as_deref(), arch: facts.arch, needs_archive: true };
         let resolved = resolve_archives(&params, vec![archive_target]).await;
         let available = resolved.checks.iter().all(|check| check.verdict != Verdict::Fail);
         if let Some(release) = facts.arch.and_then(|arch| resolved.for_arch(arch)).filter(|_| available) {

@@ -1,11 +1,10 @@
 //! The commands with which a revert inspects a member's host.
 
-use crate::config::MemberConfig;
-use crate::config::settings;
 use crate::diagnosis::InspectedMember;
 use crate::effect::{Action, Condition, Effect};
 use crate::error::CallError;
-use crate::survivor::{self, DataDirState};
+use crate::inspection::Directories;
+use crate::survivor::DataDirState;
 use futures::future::join_all;
 use quorate_domain::operations::revert::rule::StoredData;
 use quorate_remote::{Command, Host};
@@ -31,7 +30,7 @@ pub(super) async fn variables(members: &[InspectedMember]) -> BTreeMap<String, V
 }
 
 async fn variables_of(member: &InspectedMember) -> Option<(String, Vec<String>)> {
-    let names = ask(member.host.as_ref()?.connection.as_ref()?, &["variables"]).await.ok()?;
+    let names = ask(member.inspection.connection.as_ref()?, &["variables"]).await.ok()?;
     Some((member.record.name.clone(), names.lines().map(str::to_owned).collect()))
 }
 
@@ -46,45 +45,34 @@ pub(super) async fn unchanged_guard(host: &Host, paths: &BTreeSet<String>) -> Re
     Ok(Effect::Guard { condition, otherwise }.into())
 }
 
-/// A member's data and WAL directories on its host.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Directories {
-    pub data: String,
-    wal: String,
+/// Whether the process `pid` has the data in these directories open.
+pub(super) async fn is_open(host: &Host, directories: &Directories, pid: Option<u32>) -> Result<bool, CallError> {
+    let Some(pid) = pid else { return Ok(false) };
+    Ok(ask(host, &["open", &pid.to_string(), &directories.data, &directories.wal_dir()]).await? == "yes")
 }
 
-impl Directories {
-    pub fn of(config: &MemberConfig) -> Self {
-        let config = config.outside_sandbox();
-        let data = settings::data_dir(&config);
-        Self { wal: survivor::wal_dir_of(&data, settings::wal_dir(&config).as_deref()), data }
-    }
+/// `None` if no member has written a log in these directories.
+pub(super) async fn data(
+    host: &Host,
+    directories: &Directories,
+    is_open: bool,
+) -> Result<Option<StoredData>, CallError> {
+    let DataDirState::Present(data) = directories.read(host).await? else { return Ok(None) };
+    Ok(data.last.map(|last| StoredData {
+        cluster: data.etcd_cluster.clone(),
+        // A running etcd can write while its files are read.
+        is_intact: data.is_usable() || is_open,
+        revision: data.db_problem.is_empty().then(|| data.revision.map_or(1, |revision| revision.0)),
+        is_open,
+        index: last.index.0,
+        database_bytes: data.db_bytes.0,
+    }))
+}
 
-    pub async fn is_open(&self, host: &Host, pid: Option<u32>) -> Result<bool, CallError> {
-        let Some(pid) = pid else { return Ok(false) };
-        Ok(ask(host, &["open", &pid.to_string(), &self.data, &self.wal]).await? == "yes")
-    }
-
-    /// `None` if no member has written a log here.
-    pub async fn read(&self, host: &Host, is_open: bool) -> Result<Option<StoredData>, CallError> {
-        let state = Box::pin(survivor::inspect_data_dir(host, &self.data, Some(&self.wal))).await?;
-        let DataDirState::Present(data) = state else { return Ok(None) };
-        Ok(data.last.map(|last| StoredData {
-            cluster: data.etcd_cluster.clone(),
-            // A running etcd can write while its files are read.
-            is_intact: data.is_usable() || is_open,
-            revision: data.db_problem.is_empty().then(|| data.revision.map_or(1, |revision| revision.0)),
-            is_open,
-            index: last.index.0,
-            database_bytes: data.db_bytes.0,
-        }))
-    }
-
-    /// Without its data, a member could form a new cluster.
-    pub fn data_guard(&self) -> Action {
-        let condition = Condition::succeeds(["/bin/sh", "-c", HAS_DATA_SCRIPT, "sh", &self.data, &self.wal]);
-        let otherwise =
-            format!("{} no longer has the member's data. Mount its disk and retry, or roll back", self.data);
-        Effect::Guard { condition, otherwise }.into()
-    }
+/// Without its data, a member could form a new cluster.
+pub(super) fn data_guard(directories: &Directories) -> Action {
+    let (data, wal) = (&directories.data, &directories.wal_dir());
+    let condition = Condition::succeeds(["/bin/sh", "-c", HAS_DATA_SCRIPT, "sh", data, wal]);
+    let otherwise = format!("{data} no longer has the member's data. Mount its disk and retry, or roll back");
+    Effect::Guard { condition, otherwise }.into()
 }

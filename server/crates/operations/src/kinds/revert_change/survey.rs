@@ -1,12 +1,13 @@
 //! Reads the members' files and data, and applies the rule to each member.
 
 use super::certificates::TlsCase;
-use super::host::{self, Directories, ask};
+use super::host::{self, ask};
 use super::quorum::Roles;
 use super::{Refusal, Revert, marker_name};
 use crate::config::{MemberConfig, Reversal};
 use crate::diagnosis::InspectedMember;
 use crate::error::CallError;
+use crate::inspection::Directories;
 use crate::membership::PlanningContext;
 use crate::proven::{FileSet, ProvenSet, revert_target};
 use crate::reversions::lacks_binary;
@@ -128,8 +129,8 @@ impl Survey<'_> {
         let (mut targets, mut refusals, named) = (BTreeMap::new(), Vec::new(), &self.params.members);
         for member in self.members.iter().filter(|member| named.is_empty() || named.contains(&member.record.name)) {
             let name = member.record.name.clone();
-            match (self.target(member), &member.host) {
-                (_, None) => refusals.push((name, Refusal::unreadable(member.diagnosis.problem.clone()))),
+            match (self.target(member), member.is_inspected()) {
+                (_, false) => refusals.push((name, Refusal::unreadable(member.diagnosis.problem.clone()))),
                 (Some(target), _) => targets.extend([(name, target)]),
                 (None, _) if named.is_empty() => {}
                 (None, _) => {
@@ -162,7 +163,7 @@ impl Survey<'_> {
     fn target(&self, member: &InspectedMember) -> Option<Target<'_>> {
         let sets = self.sets.get(&member.record.name)?;
         let next = member.diagnosis.input.as_ref()?.inspection.next.as_ref();
-        let config = member.host.as_ref()?.config.as_ref();
+        let config = member.inspection.config();
         let latest = sets.first()?;
         // A comparison of the files shows neither a new key nor a new variable.
         let has_other_change = next.is_ok_and(|next| !next.mismatched_keys.is_empty())
@@ -195,8 +196,9 @@ impl Survey<'_> {
         member: &'s InspectedMember,
         target: Option<Target<'s>>,
     ) -> Result<Option<Found<'s>>, CallError> {
-        let Some(inspected) = &member.host else { return Ok(None) };
-        let (host, present) = (inspected.connection.as_deref().ok_or("not connected")?, inspected.config.as_ref());
+        let Some(process) = member.inspection.process() else { return Ok(None) };
+        let (host, present) =
+            (member.inspection.connection.as_deref().ok_or("not connected")?, member.inspection.config());
         let revert = match target {
             Some(target) => {
                 Some((target, Reversal::read(host, &member.record.layout, &target.set.files.config).await?))
@@ -205,8 +207,8 @@ impl Survey<'_> {
         };
         let Some(config) = revert.as_ref().map(|(_, reversal)| &reversal.proven).or(present) else { return Ok(None) };
 
-        let (directories, pid) = (Directories::of(config), inspected.facts.pid);
-        let is_open = directories.is_open(host, pid).await?;
+        let (directories, pid) = (Directories::of(config), process.pid);
+        let is_open = host::is_open(host, &directories, pid).await?;
         let served = self.status(member).map(|reply| StoredData {
             cluster: format!("{:x}", reply.cluster_id),
             is_intact: true,
@@ -217,12 +219,12 @@ impl Survey<'_> {
         });
         let (data, other_data) = match (served, present.map(Directories::of).filter(|other| *other != directories)) {
             (Some(served), _) if is_open => (Some(served), None),
-            (Some(served), _) => (directories.read(host, false).await?, Some(served)),
+            (Some(served), _) => (host::data(host, &directories, false).await?, Some(served)),
             (None, Some(other)) if !is_open => {
-                let is_other_open = other.is_open(host, pid).await?;
-                (directories.read(host, false).await?, other.read(host, is_other_open).await?)
+                let is_other_open = host::is_open(host, &other, pid).await?;
+                (host::data(host, &directories, false).await?, host::data(host, &other, is_other_open).await?)
             }
-            (None, _) => (directories.read(host, is_open).await?, None),
+            (None, _) => (host::data(host, &directories, is_open).await?, None),
         };
         Ok(Some(Found { member, host, present, revert, directories, data, other_data }))
     }
@@ -287,7 +289,7 @@ impl Survey<'_> {
             let one = found.iter().find(|one| *one.name() == member.record.name);
             let has_data = one.is_none_or(|one| self.newest_data(one, cluster).is_ok_and(|(_, data)| data.is_open));
             let is_leaderless = self.last_view(member).is_some_and(|view| !view.poll_failed() && !view.is_healthy());
-            let is_ready = member.diagnosis.running && member.host.as_ref().is_some_and(|host| host.facts.is_ready);
+            let is_ready = member.diagnosis.running && member.inspection.is_ready();
             has_data && (self.status(member).is_some() || (is_ready && !is_leaderless))
         };
         let voting: Vec<String> =
@@ -295,7 +297,7 @@ impl Survey<'_> {
 
         let may_be_up = |name: &String| {
             voting.contains(name)
-                || self.members.iter().any(|member| member.record.name == *name && member.host.is_none())
+                || self.members.iter().any(|member| member.record.name == *name && !member.is_inspected())
                 || self.context.record.members.iter().all(|record| record.name != *name)
         };
         let may_have_quorum = self.context.observation.is_ok() || roles.may_have_quorum(may_be_up);
@@ -456,13 +458,13 @@ impl Survey<'_> {
 
 /// Converts the seconds that a host has printed to the console's clock. No output is the earliest time.
 fn host_time(member: &InspectedMember, seconds: &str) -> Timestamp {
-    let offset = member.host.as_ref().map_or(0, |host| host.facts.clock_offset_millis);
+    let offset = member.inspection.clock_offset_millis();
     Timestamp((seconds.parse::<f64>().unwrap_or(0.0) * 1000.0) as i64 - offset)
 }
 
 /// Whether the process started before the member last worked with the files of `target`.
 fn predates_change(member: &InspectedMember, target: Target<'_>) -> bool {
-    let started = member.host.as_ref().and_then(|host| host.facts.process.as_ref()).map(|(_, started)| *started);
+    let started = member.inspection.process().and_then(|process| process.start.as_ref()).map(|(_, started)| *started);
     target.is_latest && started.is_some_and(|started| started <= target.set.proven_at)
 }
 
@@ -484,9 +486,8 @@ async fn is_applied(
     paths: &[String],
     may_vote: bool,
 ) -> Result<bool, CallError> {
-    let facts = one.member.host.as_ref().map(|host| &host.facts);
     let running = one.member.diagnosis.input.as_ref().and_then(|input| input.inspection.running.as_ref());
-    let (Some(facts), Some(running)) = (facts, running) else { return Ok(true) };
+    let (Some(process), Some(running)) = (one.member.inspection.process(), running) else { return Ok(true) };
     if predates_change(one.member, target) {
         return Ok(false);
     }
@@ -500,7 +501,7 @@ async fn is_applied(
     let mut arguments = vec!["first-change"];
     arguments.extend(paths.iter().map(String::as_str));
     let changed = host_time(one.member, &ask(one.host, &arguments).await?);
-    Ok(facts.process.as_ref().is_none_or(|(_, started)| changed <= *started))
+    Ok(process.start.as_ref().is_none_or(|(_, started)| changed <= *started))
 }
 
 /// The version that last ran on the member's data. A database records only the minor version.

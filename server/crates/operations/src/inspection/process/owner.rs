@@ -15,7 +15,7 @@ pub(super) async fn add_units(host: &Host, config: &MemberConfig, listeners: &mu
 
     for listener in listeners {
         let Some(pid) = listener.pid.filter(|_| ports.contains(&listener.port)) else { continue };
-        let command = Command::script(SCRIPT, &[&pid.to_string()]).root().deadline(super::PROBE_TIMEOUT);
+        let command = Command::script(SCRIPT, &[&pid.to_string()]).root().deadline(super::TIMEOUT);
         let Ok(output) = host.run(command).await else { continue };
 
         let text = output.text();

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The first part of probe.sh and trial.sh. It consumes these arguments: the unit's sandbox (`none`, `static`, `dynamic`
+# The first part of process.sh and trial.sh. It consumes these arguments: the unit's sandbox (`none`, `static`, `dynamic`
 # or `container`), a PID or 0, and the unit's user, group and ambient capabilities.
 # shellcheck disable=SC3013 # `test -ef` is in POSIX.1-2024, and in every shell before it.
 export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"

@@ -1,7 +1,7 @@
-//! Parses the output of `probe.sh`.
+//! Parses the output of `process.sh`.
 
-use crate::diagnosis::quotable;
 use crate::inspection::host::HostInventory;
+use crate::inspection::service::quotable;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::{LogLine, UnitFailure};
@@ -13,10 +13,10 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// PID 1 can spend some time in the initial RAM disk.
 const MAX_SECONDS_BEFORE_SYSTEMD: f64 = 60.0;
 
-/// The probe's own records, and those of the inventory's samplers that it runs.
-pub(in crate::diagnosis) struct ProbeOutput(pub HostInventory);
+/// The script's own records, and those of the inventory's samplers that it runs.
+pub(super) struct ProcessOutput(pub HostInventory);
 
-impl Deref for ProbeOutput {
+impl Deref for ProcessOutput {
     type Target = HostInventory;
 
     fn deref(&self) -> &HostInventory {
@@ -24,7 +24,7 @@ impl Deref for ProbeOutput {
     }
 }
 
-impl ProbeOutput {
+impl ProcessOutput {
     pub fn version(&self, key: &'static str) -> Option<Version> {
         self.get(key).lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok())
     }
@@ -54,8 +54,8 @@ impl ProbeOutput {
 
     fn process_age(&self, key: &'static str) -> Option<f64> {
         let start = |stat: &str| stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse::<f64>().ok();
-        let (process, probe) = self.get(key).split_once('\n')?;
-        Some((start(probe)? - start(process)?) / TICKS_PER_SECOND)
+        let (process, script) = self.get(key).split_once('\n')?;
+        Some((start(script)? - start(process)?) / TICKS_PER_SECOND)
     }
 
     /// When a file last changed, in seconds since the epoch. Unlike the modification time, no copy preserves this time.
