@@ -22,13 +22,13 @@ pub(crate) use conf::{
     endpoints, existing_cluster_settings, initial_cluster, plan_initial_cluster_update, settings_actions, settings_lane,
 };
 pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, quorum_check};
-pub(crate) use reconfigure::{guarded_restart, skip_if_member_down, write_and_restart_step};
+pub(crate) use reconfigure::{guarded_restart, guarded_restart_after, skip_if_member_down, write_and_restart_step};
 
 use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall};
 use crate::plan::{Lane, Step, Warning};
 use crate::steps::ReversibleActions;
 use quorate_domain::clusters::MemberRole;
-use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::clusters::quorum::{MembershipChange, Roster};
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// The maximum lag of a learner at promotion, in Raft entries. etcd itself requires only 90% of the leader's log, which
@@ -70,17 +70,26 @@ pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::Memb
 /// Whether restarting a voter stops writes after `new_voters` are added. A cluster of one or two voters has no failure
 /// tolerance.
 pub(crate) fn restart_is_an_outage(context: &PlanningContext, new_voters: usize) -> bool {
-    context.voter_count() + new_voters <= 2 && context.roster.tolerance().has_quorum()
+    is_outage_in(&context.roster, new_voters)
+}
+
+pub(crate) fn is_outage_in(roster: &Roster, new_voters: usize) -> bool {
+    roster.tolerance().voters + new_voters <= 2 && roster.tolerance().has_quorum()
 }
 
 /// The quorum check for a member restart. An outage that the user must confirm is a warning instead of a failure.
 pub(crate) fn restart_check(context: &PlanningContext, member: &ClusterMember) -> Check {
-    let mut check = context.quorum_check(
+    restart_check_in(&context.roster, member)
+}
+
+pub(crate) fn restart_check_in(roster: &Roster, member: &ClusterMember) -> Check {
+    let mut check = quorum_check(
+        roster,
         &member.name(),
         &MembershipChange::Restart(member.listed.id),
         "Bring the other members back online first",
     );
-    if restart_is_an_outage(context, 0) && check.verdict == Verdict::Fail {
+    if is_outage_in(roster, 0) && check.verdict == Verdict::Fail {
         check.verdict = Verdict::Warn;
         check.advice =
             "Writes are unavailable until the member is back online. Choose a time with low traffic, or add \

@@ -99,8 +99,7 @@ fn build_plan(
         add_drift_steps(&mut plan, inspection, params, has_other_fault);
         return Ok(plan);
     }
-    // These repairs need neither quorum nor a cluster that accepts writes.
-    plan.checks.retain(|check| check.verdict != Verdict::Fail);
+    plan.checks = context.repair_checks();
     let (mut lanes, mut members_to_start) = (Vec::new(), Vec::new());
     for repair @ CauseRepair { member, host, work } in repairs.iter().copied() {
         let repairable = member.diagnosis.causes.iter().filter(|cause| matches!(cause.remedy, Remedy::Repair(_)));

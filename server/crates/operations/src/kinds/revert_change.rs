@@ -3,9 +3,9 @@
 //! Members that do not vote go first and together, because quorum may need them all. Voters follow one at a time.
 
 mod certificates;
+mod decision;
 mod host;
 mod quorum;
-mod survey;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -21,6 +21,7 @@ use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
 use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use crate::steps::{ReversibleActions, start_marker, start_marker_path};
+use decision::{Decision, Inputs};
 use quorate_domain::clusters::config::quota_bytes;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
@@ -29,7 +30,6 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::revert::rule::Restart;
 use quorate_domain::operations::revert::{Reason, RevertChangeParams};
 use std::collections::BTreeSet;
-use survey::{Survey, Surveyed};
 
 const CHECK: &str = "revert";
 /// Succeeds if the file `$1` is absent, or if the command after it succeeds.
@@ -90,7 +90,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertChangeParams) -> R
         tokio::join!(PlanningContext::inspect(planner, &record.id), planner.inspect_members(&record, &symptoms));
     let locks = start_members::skip_locked_members(&mut members, &planner.clusters.hosts_in_maintenance().await?);
     let context = context?;
-    let survey = Survey {
+    let inputs = Inputs {
         context: &context,
         members: &members,
         sets: planner.clusters.proven_sets(&record).await?,
@@ -101,27 +101,25 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertChangeParams) -> R
         now: planner.environment.now(),
         params: &params,
     };
-    let surveyed = Box::pin(survey.run()).await;
+    let decision = Box::pin(inputs.decide()).await;
 
-    let mut plan = build_plan(context, members, surveyed, &params)?;
+    let mut plan = build_plan(&context, members, decision, &params)?;
     plan.checks.extend(locks);
     Ok(plan)
 }
 
 fn build_plan(
-    mut context: PlanningContext,
+    context: &PlanningContext,
     mut members: Vec<InspectedMember>,
-    Surveyed { reverts, refusals, voting, roles }: Surveyed,
+    Decision { reverts, refusals, voting, roles }: Decision,
     params: &RevertChangeParams,
 ) -> Result<Plan, PlanError> {
     let (reverts, unchanged): (Vec<Revert>, Vec<Revert>) = reverts.into_iter().partition(|one| !one.paths.is_empty());
     let names: Vec<&str> = reverts.iter().map(|revert| revert.name.as_str()).collect();
     let place = if names.is_empty() { String::new() } else { format!(" on {}", names.join(", ")) };
     let title = format!("{}: revert the change{place}", context.record.name);
-    let mut plan = super::base_plan(OperationKind::RevertChange, &context, title, params)?;
-
-    // A revert needs neither quorum nor a cluster that accepts writes.
-    plan.checks.retain(|check| check.verdict != Verdict::Fail);
+    let mut plan = super::base_plan(OperationKind::RevertChange, context, title, params)?;
+    plan.checks = context.repair_checks();
     add_checks(&mut plan, &reverts, &unchanged, &refusals);
     if reverts.is_empty() {
         return Ok(plan);
@@ -129,7 +127,7 @@ fn build_plan(
     let hosts = members.iter().filter_map(|member| member.inspection.host.as_ref());
     plan.logins = hosts.map(login).collect();
 
-    let started = add_first_steps(&mut plan, &context, &mut members, &reverts, params);
+    let started = add_first_steps(&mut plan, context, &mut members, &reverts, params);
     let up: BTreeSet<&String> = voting.iter().chain(&started).collect();
 
     // The voters that the console cannot reach go first, so that the later quorum checks can count them.
@@ -137,11 +135,8 @@ fn build_plan(
     let answering: Vec<String> =
         context.leader_last(|member| member.state.healthy).into_iter().map(ClusterMember::name).collect();
     voters.sort_by_key(|revert| answering.iter().position(|name| *name == revert.name));
-    for member in &mut context.members {
-        let name = member.name();
-        member.state.healthy |= started.contains(&name) || voters.iter().any(|revert| revert.name == name);
-    }
-    context.roster.members = context.members.iter().map(|member| member.state.clone()).collect();
+    let recovered = Vec::from_iter(started.iter().chain(voters.iter().map(|revert| &revert.name)).cloned());
+    let roster = context.roster_after(&recovered);
 
     for revert in voters {
         let Some(member) = members.iter().find(|member| member.record.name == revert.name) else { continue };
@@ -149,13 +144,13 @@ fn build_plan(
             context.members.iter().find(|listed| listed.name() == revert.name && answering.contains(&revert.name));
         let (restart, is_outage) = match listed {
             Some(listed) => {
-                plan.checks.push(membership::restart_check(&context, listed));
-                let (guard, restart) = membership::guarded_restart(&context, listed);
+                plan.checks.push(membership::restart_check_in(&roster, listed));
+                let (guard, restart) = membership::guarded_restart_after(context, &recovered, listed);
                 let undo_guard = membership::skip_if_member_down(&guard, listed);
-                ([guard, undo_guard, restart], membership::restart_is_an_outage(&context, 0))
+                ([guard, undo_guard, restart], membership::is_outage_in(&roster, 0))
             }
             None => {
-                let restart = unguarded_restart(&context, member);
+                let restart = unguarded_restart(context, member);
                 ([Vec::new(), Vec::new(), restart], !roles.tolerates_a_restart(|name| up.contains(name)))
             }
         };
@@ -163,7 +158,7 @@ fn build_plan(
         plan.confirm = plan.confirm.take().or_else(|| is_outage.then(|| context.record.name.clone()));
     }
 
-    plan.steps.extend(quota_step(&context, &members, &reverts));
+    plan.steps.extend(quota_step(context, &members, &reverts));
     let is_changed = |member: &&InspectedMember| {
         names.contains(&member.record.name.as_str()) || started.contains(&member.record.name)
     };

@@ -215,6 +215,14 @@ impl PlanningContext {
             .ok_or_else(|| PlanError::field(field, format!("Member {id} not found in {}", self.record.name)))
     }
 
+    /// The roster that a step finds after earlier steps have waited for the `recovered` members.
+    pub fn roster_after(&self, recovered: &[String]) -> Roster {
+        let has_recovered = |id| self.members.iter().any(|m| m.listed.id == id && recovered.contains(&m.name()));
+        let mut roster = self.roster.clone();
+        roster.members.iter_mut().for_each(|state| state.healthy |= has_recovered(state.id));
+        roster
+    }
+
     pub fn voter_count(&self) -> usize {
         self.roster.members.iter().filter(|m| m.role == MemberRole::Voter).count()
     }
@@ -248,9 +256,19 @@ impl PlanningContext {
 
     /// The preconditions of every change: a confirmed member list, no alarms and a supported version.
     pub fn checks(&self) -> Vec<Check> {
+        self.cluster_checks(true)
+    }
+
+    /// For a repair over SSH, which needs neither quorum nor a cluster that accepts writes. No check fails.
+    pub fn repair_checks(&self) -> Vec<Check> {
+        self.cluster_checks(false)
+    }
+
+    fn cluster_checks(&self, has_preconditions: bool) -> Vec<Check> {
         let check = |name: &str, verdict, message: String, advice: &str| Check::new(name, "", verdict, message, advice);
         let observation = match &self.observation {
             Ok(observation) => observation,
+            Err(_) if !has_preconditions => return Vec::new(),
             Err(reason) => {
                 let advice = "etcd rejects changes without quorum. Bring members back online first";
                 return vec![check(CheckKind::MembersConfirmed.name(), Verdict::Fail, reason.to_string(), advice)];
@@ -269,9 +287,9 @@ impl PlanningContext {
             ),
             "",
         )];
-        checks.push(alarms::check(observation));
+        checks.extend((has_preconditions || alarms::active(self).is_empty()).then(|| alarms::check(observation)));
         let version = self.version();
-        if version < Version::OLDEST_MANAGED {
+        if has_preconditions && version < Version::OLDEST_MANAGED {
             let message = format!("etcd {version}: membership changes require {} or later", Version::OLDEST_MANAGED);
             checks.push(check(
                 CheckKind::Version.name(),

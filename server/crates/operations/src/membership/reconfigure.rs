@@ -8,13 +8,19 @@ use crate::steps::{ReversibleActions, start_marker};
 
 /// Returns the actions that must precede a restart of `member`, and the restart with its health check.
 pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember) -> (Vec<Action>, Vec<Action>) {
-    let target = context.target();
-    let guard = super::pre_restart_actions(&target, member, super::restart_is_an_outage(context, 0));
-    (
-        guard,
-        [vec![member.service().reset_failure()], super::restart_actions(&target, &context.down_member_names(), member)]
-            .concat(),
-    )
+    guarded_restart_after(context, &[], member)
+}
+
+/// Like [`guarded_restart`], after earlier steps have waited for the `recovered` members.
+pub(crate) fn guarded_restart_after(
+    context: &PlanningContext,
+    recovered: &[String],
+    member: &ClusterMember,
+) -> (Vec<Action>, Vec<Action>) {
+    let (target, mut down) = (context.target(), context.down_member_names());
+    down.retain(|name| !recovered.contains(name));
+    let guard = super::pre_restart_actions(&target, member, super::is_outage_in(&context.roster_after(recovered), 0));
+    (guard, [vec![member.service().reset_failure()], super::restart_actions(&target, &down, member)].concat())
 }
 
 /// Skips `guard` if `member` is down. The guard needs quorum, and a two-member cluster has no quorum until that member

@@ -35,7 +35,7 @@ fn plan_for(context: PlanningContext, restarts: [Restart; 3], refusals: Vec<(Str
     let (mut voters, learners) = (Vec::from(["lab1", "lab2", "lab3"].map(String::from)), context.learner_names());
     voters.retain(|name| !learners.contains(name));
     let roles = quorum::Roles { voters, learners };
-    build_plan(context, members, Surveyed { reverts, refusals, voting, roles }, &params).unwrap()
+    build_plan(&context, members, Decision { reverts, refusals, voting, roles }, &params).unwrap()
 }
 
 fn without_answers() -> PlanningContext {

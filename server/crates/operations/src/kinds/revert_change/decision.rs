@@ -1,4 +1,4 @@
-//! Reads the members' files and data, and applies the rule to each member.
+//! Applies the rule to each inspected member, with the files and the data to which it would return.
 
 use super::certificates::TlsCase;
 use super::host::{self, ask};
@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 /// Earlier files that last worked this close to each other were replaced by the same change.
 const SAME_CHANGE_MILLIS: u64 = 24 * 3_600_000;
 
-pub(super) struct Survey<'a> {
+pub(super) struct Inputs<'a> {
     pub context: &'a PlanningContext,
     pub members: &'a [InspectedMember],
     pub sets: BTreeMap<String, Vec<ProvenSet>>,
@@ -47,7 +47,7 @@ pub(super) struct Survey<'a> {
     pub params: &'a RevertChangeParams,
 }
 
-pub(super) struct Surveyed {
+pub(super) struct Decision {
     pub reverts: Vec<Revert>,
     pub refusals: Vec<(String, Refusal)>,
     /// The members that may be part of a quorum now.
@@ -86,8 +86,8 @@ impl Found<'_> {
     }
 }
 
-impl Survey<'_> {
-    pub async fn run(&self) -> Surveyed {
+impl Inputs<'_> {
+    pub async fn decide(&self) -> Decision {
         let (targets, mut refusals) = self.targets();
         let reads =
             self.members.iter().map(|member| Box::pin(self.read(member, targets.get(&member.record.name).copied())));
@@ -121,7 +121,7 @@ impl Survey<'_> {
                 Err(refusal) => refusals.push((one.name().clone(), refusal)),
             }
         }
-        Surveyed { reverts, refusals, voting, roles }
+        Decision { reverts, refusals, voting, roles }
     }
 
     /// The set to which each selected member returns.
@@ -246,8 +246,8 @@ impl Survey<'_> {
             });
             (format!("{:x}", observation.list.cluster_id), Vec::from_iter(members))
         });
-        let is_witness = |one: &Found| one.has_data_open() && self.status(one.member).is_some();
-        if let Some(observed) = observed.as_ref().filter(|_| found.iter().any(is_witness)) {
+        let serves_own_data = |one: &Found| one.has_data_open() && self.status(one.member).is_some();
+        if let Some(observed) = observed.as_ref().filter(|_| found.iter().any(serves_own_data)) {
             return (Ok(observed.clone()), learners);
         }
 
