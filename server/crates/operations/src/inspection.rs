@@ -27,6 +27,8 @@ const NOT_SELECTED: &str = "not inspected";
 pub(crate) enum Part {
     Config,
     Service,
+    /// The certificates that the configuration names. Needs `Config`.
+    Tls,
 }
 
 /// The parts of a member, each with its value or with the reason why it was not read.
@@ -86,8 +88,10 @@ impl Inspection {
             return Self { service, ..Self::failed(summary, error) };
         }
 
+        let tls =
+            Part::Tls.read(parts, async { TlsFiles::read(&host, config.as_ref().map_err(Clone::clone)?).await }).await;
         let unread = Self::failed(summary, NOT_SELECTED.into());
-        Self { connection: Some(host), host_access, config, is_config_unsupported, service, ..unread }
+        Self { connection: Some(host), host_access, config, is_config_unsupported, service, tls, ..unread }
     }
 
     pub fn config(&self) -> Option<&MemberConfig> {

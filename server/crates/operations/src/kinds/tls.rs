@@ -14,6 +14,7 @@ use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
 use crate::error::{CallError, PlanError};
+use crate::inspection::Part;
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Plan, Warning};
 use crate::provision::login;
@@ -25,6 +26,8 @@ use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki};
 use quorate_domain::{ClusterId, Timestamp};
 use serde::Serialize;
+
+const PARTS: &[Part] = &[Part::Config, Part::Tls];
 
 pub(super) struct Node {
     pub member: MemberTarget,
@@ -75,7 +78,8 @@ pub(super) struct TlsSurvey {
 impl TlsSurvey {
     /// Reads the hosts over SSH. If etcd does not respond, the members are taken from the inventory.
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
-        let context = PlanningContext::inspect(planner, id).await?;
+        let context =
+            PlanningContext::inspect_parts(planner, membership::load_record(planner, id).await?, PARTS).await?;
         let pki = planner.secrets.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
         let mut unreadable = Vec::new();
         let mut records =
@@ -182,20 +186,16 @@ async fn read_node(
     context: &PlanningContext,
     record: &ClusterMemberRecord,
 ) -> Result<Node, CallError> {
-    let host = planner.host_of(record).await?;
-    let host = host.ok_or("its host is not registered")?;
+    let host = planner.host_of(record).await?.ok_or("its host is not registered")?;
     record.layout.check_controllable()?;
-    let (connection, config) = match context.members.iter().find(|member| member.name() == record.name) {
-        Some(member) => {
-            member.host_access.clone()?;
-            (member.connection.clone().ok_or("its host is unreachable")?, member.config.clone()?)
-        }
-        None => {
-            let connection = planner.connect(&host.id, &host.name).await?;
-            let config = MemberConfig::read_layout(&connection, &record.layout).await?;
-            (connection, config)
-        }
+    let inspection = match context.members.iter().find(|member| member.name() == record.name) {
+        Some(member) => &member.inspection,
+        None => &planner.inspect(Some(host.clone()), &record.layout, PARTS).await,
     };
-    let files = TlsFiles::read(&connection, &config).await?;
-    Ok(Node { member: MemberTarget::from(record), host, config, files })
+    Ok(Node {
+        member: MemberTarget::from(record),
+        host,
+        config: inspection.config.clone()?,
+        files: inspection.tls.clone()?,
+    })
 }
