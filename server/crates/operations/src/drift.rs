@@ -1,48 +1,26 @@
-//! Reads the configuration on each member's host and compares it with the expected one. Read-only: `domain::config`
+//! Compares the configuration of each inspected member with the expected one. `domain::config`
 //! defines the expected values, and `repair_drift` repairs them.
 
 use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
 use crate::context::Planner;
-use crate::error::{CallError, PlanError};
-use crate::inspection::service;
-use crate::membership::{ClusterMember, PlanningContext, initial_cluster};
+use crate::error::PlanError;
+use crate::inspection::Part;
+use crate::inspection::installation::Installation;
+use crate::membership::{ClusterMember, PlanningContext, initial_cluster, load_record};
 use crate::render;
 use crate::steps::accounts;
 use crate::steps::files::Ownership;
-use crate::turns::join_hosts;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::config::{
     self, ConfiguredSetting, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, PendingSettings,
     Settings,
 };
-use quorate_domain::etcd::conf::{DROP_IN_CONTENT, DROP_IN_PATH, UNIT};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::redaction::{redact_file, redact_setting};
-use quorate_remote::{Command, Host, facts};
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-pub(crate) struct ServiceState {
-    pub enabled: bool,
-    pub version: Option<Version>,
-    /// The files that the console installed. Empty if they are intact, and in an adopted cluster.
-    pub installed: Vec<InstalledFile>,
-}
-
-pub(crate) struct InstalledFile {
-    /// `unit` or `drop-in`.
-    pub label: &'static str,
-    pub path: &'static str,
-    /// The content that the console installed.
-    pub expected: &'static str,
-    /// The current content; `None` if the file is missing.
-    pub text: Option<String>,
-}
 
 pub(crate) struct DriftInspection {
     pub context: PlanningContext,
-    /// The service state of each member, in the order of `context.members`. The error says why a host was not read.
-    pub services: Vec<Result<ServiceState, CallError>>,
     shared: Settings,
     initial_cluster: String,
     version: Version,
@@ -71,22 +49,23 @@ impl Planner {
 #[quorate_macros::boxed_futures]
 impl DriftInspection {
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
-        let context = PlanningContext::inspect(planner, cluster).await?;
-        let reads = context.members.iter().map(|member| read_service(planner, &context, member)).collect();
-        let services = join_hosts(reads).await;
+        let record = load_record(planner, cluster).await?;
+        let mut parts = vec![Part::Config, Part::Installation];
+        parts.extend((!record.adopted).then_some(Part::OwnUnit));
+        let context = PlanningContext::inspect_parts(planner, record, &parts).await?;
         let managed_by_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
         // In an adopted cluster, the recorded quota was only observed, unless an operation has changed it since.
         let sets_quota = !context.record.adopted || planner.clusters.has_changed_quota(cluster).await?;
-        let (quota, inspection) = (context.record.quota.0, Self::new(context, services));
+        let (quota, inspection) = (context.record.quota.0, Self::new(context));
         let is_reverted = sets_quota && quota > 0 && config::quota_drift(&inspection.shared, quota).is_some();
         Ok(Self { managed_by_other_tool, reverted_quota: is_reverted.then_some(quota), ..inspection })
     }
 
-    pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, CallError>>) -> Self {
+    pub fn new(context: PlanningContext) -> Self {
         let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
         let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
         let (initial_cluster, version) = (initial_cluster(&context, &[], &[]), context.version());
-        Self { context, services, shared, initial_cluster, version, managed_by_other_tool: false, reverted_quota: None }
+        Self { context, shared, initial_cluster, version, managed_by_other_tool: false, reverted_quota: None }
     }
 
     /// The member's settings that differ from the expected values. A setting is repairable if the expected value can be
@@ -135,7 +114,7 @@ impl DriftInspection {
     }
 
     pub fn member(&self, i: usize) -> MemberReport {
-        let (member, service) = (&self.context.members[i], &self.services[i]);
+        let (member, service) = (&self.context.members[i], &self.context.members[i].installation);
         let config = member.config.as_ref().ok();
         let layout = member.layout();
         MemberReport {
@@ -162,7 +141,7 @@ impl DriftInspection {
     }
 
     /// The member's configuration files, main file first, each with the changes that a repair would make.
-    fn files(&self, member: &ClusterMember, config: &MemberConfig, service: &ServiceState) -> Vec<ObservedFile> {
+    fn files(&self, member: &ClusterMember, config: &MemberConfig, service: &Installation) -> Vec<ObservedFile> {
         let repaired_config = self.repaired_config(member, config).unwrap_or_else(|_| config.clone());
         let to_report = |file: &ConfigFile| {
             let before = config.files().iter().find(|before| before.path == file.path);
@@ -181,7 +160,7 @@ impl DriftInspection {
         files
     }
 
-    fn drift(&self, member: &ClusterMember, actual: &ServiceState) -> Vec<Drift> {
+    fn drift(&self, member: &ClusterMember, actual: &Installation) -> Vec<Drift> {
         let item = |name: &str, actual: &str, expected: &str, repairable: bool| Drift {
             subject: name.into(),
             found: actual.into(),
@@ -240,55 +219,13 @@ fn format_ownership(Ownership { owner, group, mode }: &Ownership) -> String {
     format!("{owner}:{group} {mode:o}")
 }
 
-async fn read_service(
-    planner: &Planner,
-    context: &PlanningContext,
-    member: &ClusterMember,
-) -> Result<ServiceState, CallError> {
-    let Some(host) = &member.connection else {
-        return Err(member.host_access.clone().err().unwrap_or_else(|| "host unreachable".into()));
-    };
-    // Gathering all facts is expensive, and needed only to repair the installed files.
-    let files = member.config.iter().flat_map(MemberConfig::files);
-    let is_intact = files.clone().any(|file| file.role == FileRole::Unit && file.text == UNIT)
-        && files.clone().any(|file| file.path == DROP_IN_PATH && file.text == DROP_IN_CONTENT);
-    if context.record.adopted || is_intact {
-        return read_version_and_boot_state(host, member).await;
-    }
-    let recorded_dir = member.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
-    let (client, peer) = context.ports();
-    let facts =
-        facts::gather(host, recorded_dir.unwrap_or("/var/lib/etcd"), &[client, peer], planner.environment.now()).await;
-    let etcd = facts?.etcd;
-    let (path, unit) = etcd.unit_file();
-    let installed = vec![
-        InstalledFile { label: "unit", path, expected: UNIT, text: unit.map(str::to_owned) },
-        InstalledFile { label: "drop-in", path: DROP_IN_PATH, expected: DROP_IN_CONTENT, text: etcd.drop_in.clone() },
-    ];
-    Ok(ServiceState { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
-}
-
-async fn read_version_and_boot_state(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
-    let mut binary = member.config.as_ref().map_or("true", |config| config.binary.as_str()).to_owned();
-    if member.layout().is_containerized() {
-        binary = format!("/proc/{}/exe", service::status(host, &member.layout()).await?.pid);
-    }
-    let command = Command::script(r#""$1" --version"#, &[&binary]).root().deadline(Duration::from_secs(10));
-    let output = host.run(command).await?;
-    let disabled =
-        member.layout().check_controllable().is_ok() && service::status(host, &member.layout()).await?.disabled;
-    let text = output.text();
-    let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok());
-    Ok(ServiceState { enabled: !disabled, version, installed: Vec::new() })
-}
-
 #[test]
 fn urls_are_not_repaired_on_another_data_directory() {
     for (data_dir, is_repairable) in [("/var/lib/etcd", true), ("/var/lib/etcd/default", false)] {
         let mut context = crate::membership::sample::context(3, &[]);
         let config = MemberConfig::from_yaml(&format!("name: default\ndata-dir: {data_dir}\n"));
         context.members[2].inspection.config = Ok(config.clone());
-        let inspection = DriftInspection::new(context, Vec::new());
+        let inspection = DriftInspection::new(context);
 
         let drift = inspection.differences(&inspection.context.members[2], &config);
         assert!(drift.iter().any(|item| item.subject == "advertise-client-urls"));

@@ -4,6 +4,7 @@
 
 mod directories;
 pub(crate) mod host;
+pub(crate) mod installation;
 pub(crate) mod process;
 pub mod service;
 pub(crate) mod tls;
@@ -12,6 +13,7 @@ pub(crate) use directories::Directories;
 
 use crate::config::{MemberConfig, ReadError};
 use crate::error::CallError;
+use installation::{Binaries, Installation};
 use process::Process;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
@@ -29,6 +31,11 @@ pub(crate) enum Part {
     Service,
     /// The certificates that the configuration names. Needs `Config`.
     Tls,
+    /// Needs `Config`.
+    Binaries,
+    Installation,
+    /// Adds the unit files that the console installed to `Installation`.
+    OwnUnit,
 }
 
 /// The parts of a member, each with its value or with the reason why it was not read.
@@ -43,6 +50,8 @@ pub(crate) struct Inspection {
     pub is_config_unsupported: bool,
     pub service: Result<ServiceStatus, CallError>,
     pub tls: Result<TlsFiles, CallError>,
+    pub binaries: Result<Binaries, CallError>,
+    pub installation: Result<Installation, CallError>,
     /// See [`Self::read_process`].
     pub process: Result<Process, CallError>,
 }
@@ -57,6 +66,8 @@ impl Inspection {
             is_config_unsupported: false,
             service: Err(error.clone()),
             tls: Err(error.clone()),
+            binaries: Err(error.clone()),
+            installation: Err(error.clone()),
             process: Err(error.clone()),
             host_access: Err(error),
         }
@@ -88,10 +99,24 @@ impl Inspection {
             return Self { service, ..Self::failed(summary, error) };
         }
 
-        let tls =
-            Part::Tls.read(parts, async { TlsFiles::read(&host, config.as_ref().map_err(Clone::clone)?).await }).await;
+        let (readable, has_own_unit) = (|| config.as_ref().map_err(Clone::clone), parts.contains(&Part::OwnUnit));
+        let (tls, binaries, installation) = tokio::join!(
+            Part::Tls.read(parts, async { TlsFiles::read(&host, readable()?).await }),
+            Part::Binaries.read(parts, async { installation::binaries(&host, &readable()?.binary).await }),
+            Part::Installation.read(parts, installation::read(&host, layout, config.as_ref().ok(), has_own_unit)),
+        );
         let unread = Self::failed(summary, NOT_SELECTED.into());
-        Self { connection: Some(host), host_access, config, is_config_unsupported, service, tls, ..unread }
+        Self {
+            connection: Some(host),
+            host_access,
+            config,
+            is_config_unsupported,
+            service,
+            tls,
+            binaries,
+            installation,
+            ..unread
+        }
     }
 
     pub fn config(&self) -> Option<&MemberConfig> {

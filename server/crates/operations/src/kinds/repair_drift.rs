@@ -173,11 +173,11 @@ fn add_restart_step(plan: &mut Plan, context: &PlanningContext, repair: &CauseRe
 fn add_drift_steps(plan: &mut Plan, inspection: &DriftInspection, params: &RepairParams, has_other_fault: bool) {
     let context = &inspection.context;
     let mut lanes = Vec::new();
-    for (i, member) in context.members.iter().enumerate() {
+    for member in &context.members {
         if !params.members.is_empty() && !params.members.contains(&member.listed.id) {
             continue;
         }
-        match lane(inspection, i, member, &params.token) {
+        match lane(inspection, member, &params.token) {
             Ok(Some(lane)) => {
                 lanes.push(lane);
                 plan.hosts.extend(member.host.as_ref().map(|host| host.id.clone()));
@@ -203,15 +203,15 @@ fn add_drift_steps(plan: &mut Plan, inspection: &DriftInspection, params: &Repai
     plan.notes.push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
 }
 
-fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &str) -> Result<Option<Lane>, String> {
-    let service_state = inspection.services[i].as_ref()?;
+fn lane(inspection: &DriftInspection, member: &ClusterMember, token: &str) -> Result<Option<Lane>, String> {
+    let installation = member.installation.as_ref()?;
     member.host_access.clone()?;
     let mut work = match &member.config {
         Ok(config) => inspection.repaired_config(member, config)?.write(config, token),
         Err(_) => ReversibleActions::default(),
     };
     let mut unit = ReversibleActions::default();
-    for file in service_state.installed.iter().filter(|file| file.text.as_deref() != Some(file.expected)) {
+    for file in installation.installed.iter().filter(|file| file.text.as_deref() != Some(file.expected)) {
         if file.label == "drop-in" {
             let dir = file.path.rsplit_once('/').map_or("/", |(dir, _)| dir);
             unit = unit.then(ReversibleActions::run(Run::new(["install", "-d", "-m", "0755", dir])));
@@ -222,7 +222,7 @@ fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &
     if unit != ReversibleActions::default() {
         work = work.then(systemd::with_daemon_reload(unit));
     }
-    if !service_state.enabled {
+    if !installation.enabled {
         work = work.then(member.service().enable());
     }
     if work == ReversibleActions::default() {
@@ -237,12 +237,13 @@ fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &
 pub(crate) mod tests {
     use super::*;
     use crate::config::MemberConfig;
-    use crate::drift::ServiceState;
+    use crate::inspection::installation::Installation;
     use crate::membership::sample;
     use quorate_domain::clusters::config::ObservedFile;
 
     fn inspection(edit: impl Fn(&str) -> String) -> DriftInspection {
         let mut context = sample::context(3, &[]);
+        let version = Some(context.version());
         let peers = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2380,lab3=http://10.77.0.13:2380";
         for (n, member) in (1..).zip(&mut context.members) {
             let conf = format!(
@@ -251,11 +252,9 @@ pub(crate) mod tests {
                  advertise-client-urls: 'http://10.77.0.1{n}:2379'\nquota-backend-bytes: 2147483648\n"
             );
             member.inspection.config = Ok(MemberConfig::from_yaml(&if n == 3 { edit(&conf) } else { conf }));
+            member.inspection.installation = Ok(Installation { enabled: true, version, installed: Vec::new() });
         }
-        let services = (1..=3)
-            .map(|_| Ok(ServiceState { enabled: true, version: Some(context.version()), installed: Vec::new() }));
-        let services = services.collect();
-        DriftInspection::new(context, services)
+        DriftInspection::new(context)
     }
 
     fn plan_for(inspection: &DriftInspection) -> Plan {
@@ -286,14 +285,14 @@ pub(crate) mod tests {
 
     #[test]
     fn detects_drift_in_environment_files_without_leaking_passwords() {
-        let DriftInspection { mut context, services, .. } = inspection(str::to_owned);
+        let DriftInspection { mut context, .. } = inspection(str::to_owned);
         context.record.adopted = true;
         let mut settings = context.members[2].config.as_ref().expect("read").settings().clone();
         settings.remove("quota-backend-bytes");
         let changes: Vec<_> = settings.iter().map(|(name, value)| (name.as_str(), Some(value.clone()))).collect();
         context.members[2].inspection.config =
             Ok(MemberConfig::from_environment("ETCDCTL_USER=root:hunter2\n").with(&changes).expect("valid changes"));
-        let inspection = DriftInspection::new(context, services);
+        let inspection = DriftInspection::new(context);
         let report = inspection.member(2);
         assert_eq!(report.drift.iter().map(|d| d.subject.as_str()).collect::<Vec<_>>(), ["quota-backend-bytes"]);
         assert_eq!(report.files[0].path, "/etc/default/etcd");

@@ -9,6 +9,7 @@ pub(crate) mod tests;
 
 use crate::context::Planner;
 use crate::error::PlanError;
+use crate::inspection::Part;
 use crate::membership::{self, PlanningContext};
 use crate::plan::{Plan, Warning};
 use crate::upgrade_clients::{self, V2CleanupPlan};
@@ -31,8 +32,9 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
         return Err(PlanError::field("source", "Use download, push or package"));
     }
     super::ensure_token(planner, &mut params.token)?;
-    let context = PlanningContext::inspect(planner, &params.cluster).await?;
-    let nodes = match nodes::inspect(&context).await {
+    let record = membership::load_record(planner, &params.cluster).await?;
+    let context = PlanningContext::inspect_parts(planner, record, &[Part::Config, Part::Binaries]).await?;
+    let nodes = match nodes::of(&context) {
         Ok(nodes) => nodes,
         Err(failed) => {
             let mut plan = empty_plan(kind, &context, &params)?;

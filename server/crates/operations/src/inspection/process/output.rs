@@ -1,6 +1,7 @@
 //! Parses the output of `process.sh`.
 
 use crate::inspection::host::HostInventory;
+use crate::inspection::installation::parse_version;
 use crate::inspection::service::quotable;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
@@ -26,7 +27,7 @@ impl Deref for ProcessOutput {
 
 impl ProcessOutput {
     pub fn version(&self, key: &'static str) -> Option<Version> {
-        self.get(key).lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok())
+        parse_version(self.get(key))
     }
 
     pub fn uptime_seconds(&self) -> Option<f64> {

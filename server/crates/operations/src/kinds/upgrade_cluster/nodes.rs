@@ -3,34 +3,18 @@
 use crate::config::MemberConfig;
 use crate::effect::LaneLocation;
 use crate::error::CallError;
+use crate::inspection::installation::Binaries;
 use crate::membership::{ClusterMember, PlanningContext};
-use futures::future::join_all;
 use quorate_domain::clusters::listeners::http_listener;
-use quorate_domain::etcd::version::{Arch, Version};
-use quorate_domain::hosts::packages::Packages;
+use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::format_bytes;
-use quorate_remote::{Command, Host, RemoteError, packages};
 use std::ops::Range;
-use std::time::Duration;
 
 const DISK_BYTES_PER_RELEASE: u64 = 100 << 20;
 
 /// The releases whose etcdutl checks both the v2 store and the WAL.
 const V2_CHECK_VERSIONS: Range<Version> = Version::new(3, 5, 32)..Version::new(3, 6, 0);
-
-const PROBE_SCRIPT: &str = include_str!("probe.sh");
-
-#[derive(Default)]
-pub(super) struct BinaryFacts {
-    pub arch: Option<Arch>,
-    /// Free bytes in the directory of the etcd binary.
-    pub free: u64,
-    pub installed: Option<Version>,
-    pub etcdutl: Option<Version>,
-    /// The host's etcd packages; `None` unless the binary belongs to a package.
-    pub packages: Option<Packages>,
-}
 
 /// A healthy member whose host and configuration the console manages.
 pub(super) struct Node<'a> {
@@ -38,18 +22,17 @@ pub(super) struct Node<'a> {
     pub location: LaneLocation,
     pub config: &'a MemberConfig,
     pub running: Version,
-    pub facts: BinaryFacts,
+    pub facts: Binaries,
 }
 
-/// Inspects all members and returns them sorted by name.
+/// All members, sorted by name.
 ///
 /// On failure, returns the failed checks. The list is empty if the cluster has no confirmed member list, which the
 /// common checks report.
-pub(super) async fn inspect(context: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>> {
+pub(super) fn of(context: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>> {
     let (mut nodes, mut failed) = (Vec::new(), Vec::new());
-    let results = join_all(context.members.iter().map(|member| inspect_node(context, member))).await;
-    for (member, result) in context.members.iter().zip(results) {
-        match result {
+    for member in &context.members {
+        match node(context, member) {
             Ok(node) => nodes.push(node),
             Err(reason) => {
                 let advice = "Every member must be healthy and manageable. Fix or remove this member first";
@@ -61,7 +44,7 @@ pub(super) async fn inspect(context: &PlanningContext) -> Result<Vec<Node<'_>>, 
     if failed.is_empty() && !nodes.is_empty() { Ok(nodes) } else { Err(failed) }
 }
 
-async fn inspect_node<'a>(context: &PlanningContext, member: &'a ClusterMember) -> Result<Node<'a>, CallError> {
+fn node<'a>(context: &PlanningContext, member: &'a ClusterMember) -> Result<Node<'a>, CallError> {
     let (observation, id) = (context.observation.as_ref().map_err(Clone::clone)?, member.listed.id);
     let Some(reply) = observation.statuses.get(&id).filter(|_| member.state.healthy) else {
         return Err(observation.errors.get(&id).map_or("not following the leader", String::as_str).into());
@@ -72,22 +55,8 @@ async fn inspect_node<'a>(context: &PlanningContext, member: &'a ClusterMember) 
     if separate_http && http_listener(config.settings()).is_none() {
         return Err("listen-client-http-urls has no TCP address, so the console cannot read /version".into());
     }
-    let (location, host) = member.location().zip(member.connection.as_ref()).ok_or("host not registered")?;
-    let facts = read_facts(host, &config.binary).await?;
-    Ok(Node { member, location, config, running, facts })
-}
-
-async fn read_facts(host: &Host, binary: &str) -> Result<BinaryFacts, RemoteError> {
-    let output = host.run_ok(Command::script(PROBE_SCRIPT, &[binary]).root().deadline(Duration::from_secs(20))).await?;
-    let text = output.text();
-    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-    Ok(BinaryFacts {
-        arch: field("machine: ").and_then(Arch::from_uname),
-        free: field("free: ").and_then(|free| free.parse().ok()).unwrap_or(0),
-        installed: field("etcd Version: ").and_then(|version| version.parse().ok()),
-        etcdutl: field("etcdutl version: ").and_then(|version| version.parse().ok()),
-        packages: if field("packaged").is_some() { packages::inspect(host).await? } else { None },
-    })
+    let location = member.location().ok_or("host not registered")?;
+    Ok(Node { member, location, config, running, facts: member.binaries.clone()? })
 }
 
 impl Node<'_> {

@@ -1,6 +1,6 @@
-use super::nodes::BinaryFacts;
 use super::*;
 use crate::effect::{Effect, MemberCall};
+use crate::inspection::installation::Binaries;
 use crate::membership::sample;
 use crate::provision::ResolvedRelease;
 use crate::runbook;
@@ -17,7 +17,7 @@ fn nodes<'a>(context: &'a PlanningContext, running: &str) -> Vec<Node<'a>> {
         location: member.location().expect("a host"),
         config: member.config.as_ref().expect("a configuration"),
         running,
-        facts: BinaryFacts { arch: Some(Arch::Amd64), free: 1 << 30, ..BinaryFacts::default() },
+        facts: Binaries { arch: Some(Arch::Amd64), free: 1 << 30, ..Binaries::default() },
     });
     nodes.collect()
 }
