@@ -17,12 +17,17 @@ use installation::{Binaries, Installation};
 use process::Process;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
-use quorate_remote::Host;
+use quorate_remote::{Command, Host};
 use service::ServiceStatus;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tls::TlsFiles;
 
 const NOT_SELECTED: &str = "not inspected";
+const ADDRESSES_SCRIPT: &str = r#"PATH=$PATH:/usr/sbin:/sbin
+[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || ip -o address | awk '{ sub("/.*", "", $4); print $4 }'
+"#;
 
 /// Each part costs commands on the host, so a caller selects those that it needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +41,7 @@ pub(crate) enum Part {
     Installation,
     /// Adds the unit files that the console installed to `Installation`.
     OwnUnit,
+    Addresses,
 }
 
 /// The parts of a member, each with its value or with the reason why it was not read.
@@ -52,6 +58,8 @@ pub(crate) struct Inspection {
     pub tls: Result<TlsFiles, CallError>,
     pub binaries: Result<Binaries, CallError>,
     pub installation: Result<Installation, CallError>,
+    /// Empty if a process can listen on any address.
+    pub addresses: Result<Vec<IpAddr>, CallError>,
     /// See [`Self::read_process`].
     pub process: Result<Process, CallError>,
 }
@@ -68,6 +76,7 @@ impl Inspection {
             tls: Err(error.clone()),
             binaries: Err(error.clone()),
             installation: Err(error.clone()),
+            addresses: Err(error.clone()),
             process: Err(error.clone()),
             host_access: Err(error),
         }
@@ -83,40 +92,34 @@ impl Inspection {
             Ok(host) => host,
             Err(error) => return Self::failed(summary, error),
         };
-        let host_access = layout.check_controllable().map_err(CallError::from);
-        let mut is_config_unsupported = false;
+        let mut found = Self::failed(summary, NOT_SELECTED.into());
+        found.host_access = layout.check_controllable().map_err(CallError::from);
         let read_config = async {
-            host_access.clone()?;
+            found.host_access.clone()?;
             let config = MemberConfig::try_read_layout(&host, layout).await;
-            is_config_unsupported = matches!(config, Err(ReadError::Unsupported(_)));
+            found.is_config_unsupported = matches!(config, Err(ReadError::Unsupported(_)));
             config.map_err(CallError::from)
         };
-        let (config, service) = tokio::join!(
+        (found.config, found.service, found.addresses) = tokio::join!(
             Part::Config.read(parts, read_config),
             Part::Service.read(parts, service::status(&host, layout)),
+            Part::Addresses.read(parts, read_addresses(&host)),
         );
-        if let Err(error @ CallError::Remote(_)) = config {
-            return Self { service, ..Self::failed(summary, error) };
+        if let Err(error @ CallError::Remote(_)) = &found.config {
+            return Self {
+                service: found.service,
+                addresses: found.addresses,
+                ..Self::failed(found.host, error.clone())
+            };
         }
 
-        let (readable, has_own_unit) = (|| config.as_ref().map_err(Clone::clone), parts.contains(&Part::OwnUnit));
-        let (tls, binaries, installation) = tokio::join!(
-            Part::Tls.read(parts, async { TlsFiles::read(&host, readable()?).await }),
-            Part::Binaries.read(parts, async { installation::binaries(&host, &readable()?.binary).await }),
-            Part::Installation.read(parts, installation::read(&host, layout, config.as_ref().ok(), has_own_unit)),
+        let (config, has_own_unit) = (found.config.as_ref(), parts.contains(&Part::OwnUnit));
+        (found.tls, found.binaries, found.installation) = tokio::join!(
+            Part::Tls.read(parts, async { TlsFiles::read(&host, config.map_err(Clone::clone)?).await }),
+            Part::Binaries.read(parts, async { installation::binaries(&host, config.map_err(Clone::clone)?).await }),
+            Part::Installation.read(parts, installation::read(&host, layout, config.ok(), has_own_unit)),
         );
-        let unread = Self::failed(summary, NOT_SELECTED.into());
-        Self {
-            connection: Some(host),
-            host_access,
-            config,
-            is_config_unsupported,
-            service,
-            tls,
-            binaries,
-            installation,
-            ..unread
-        }
+        Self { connection: Some(host), ..found }
     }
 
     pub fn config(&self) -> Option<&MemberConfig> {
@@ -135,6 +138,11 @@ impl Inspection {
     pub fn is_ready(&self) -> bool {
         self.service.as_ref().is_ok_and(|status| status.ready)
     }
+}
+
+async fn read_addresses(host: &Host) -> Result<Vec<IpAddr>, CallError> {
+    let output = host.run(Command::script(ADDRESSES_SCRIPT, &[]).any_user().deadline(Duration::from_secs(15))).await?;
+    Ok(output.text().lines().filter_map(|line| line.parse().ok()).collect())
 }
 
 impl Part {

@@ -82,8 +82,8 @@ pub(super) async fn read(
     Ok(Installation { enabled: status.is_none_or(|status| !status.disabled), version, installed: Vec::new() })
 }
 
-pub(super) async fn binaries(host: &Host, binary: &str) -> Result<Binaries, CallError> {
-    let command = Command::script(BINARIES_SCRIPT, &[binary]).root().deadline(Duration::from_secs(20));
+pub(super) async fn binaries(host: &Host, config: &MemberConfig) -> Result<Binaries, CallError> {
+    let command = Command::script(BINARIES_SCRIPT, &[&config.binary]).root().deadline(Duration::from_secs(20));
     let text = host.run_ok(command).await?.text().into_owned();
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     Ok(Binaries {

@@ -66,10 +66,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         inputs.snapshot = Some(restoring::load_snapshot(planner, snapshot).await?);
     }
     if let RecoverySource::Survivor { host } = &source
-        && let (Some(arch), Some(version)) =
-            (report.archs.get(host), report.inspection(host).and_then(|inspection| inspection.etcd_version))
+        && let Some((arch, version)) = report.inspection(host).and_then(|found| found.arch.zip(found.etcd_version))
     {
-        inputs.release = inspect::newest_patch(&planner.environment.download_url(), version, *arch).await;
+        inputs.release = inspect::newest_patch(&planner.environment.download_url(), version, arch).await;
     }
     let source_revision = match &inputs.snapshot {
         Some(snapshot) => snapshot.revision,

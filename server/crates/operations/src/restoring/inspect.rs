@@ -6,7 +6,7 @@ use crate::config::settings;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::inspection::service;
+use crate::inspection::{Inspection, Part};
 use crate::membership::is_loopback_url;
 use crate::observe::Observation;
 use crate::service::PriorState;
@@ -143,7 +143,8 @@ pub(crate) async fn inspect_hosts(
         }
     }
     let member_hosts = join_all(registered.into_iter().map(async |(member, host)| {
-        let inspection = inspect_host(planner, &member, &host, token).await;
+        let parts = planner.inspect(Some(host.clone()), &member.layout, &[Part::Config, Part::Service]).await;
+        let inspection = inspect_for_restore(&member, &parts, token).await;
         MemberHost { member, host, inspection }
     }));
     Ok((member_hosts.await, unregistered))
@@ -151,28 +152,25 @@ pub(crate) async fn inspect_hosts(
 
 const INSPECT_SCRIPT: &str = include_str!("inspect.sh");
 
-pub(crate) async fn inspect_host(
-    planner: &Planner,
+/// Adds the restore tool and the data directory to the parts `Config` and `Service` of a member.
+pub(crate) async fn inspect_for_restore(
     member: &ClusterMemberRecord,
-    host: &HostSummary,
+    inspection: &Inspection,
     token: &str,
 ) -> Result<HostInspection, CallError> {
-    let connection = planner.connect(&host.id, &host.name).await?;
-    member.layout.check_controllable()?;
+    inspection.host_access.clone()?;
     if member.data_dir.is_empty() {
         return Err("data directory unknown".into());
     }
-    let config = MemberConfig::read_layout(&connection, &member.layout).await?;
-    config.cache_tools(&connection).await?;
+    let connection = inspection.connection.as_deref().ok_or("not connected")?;
+    let (config, status) = (inspection.config.clone()?, inspection.service.clone()?);
+    config.cache_tools(connection).await?;
     let config_before_loopback = match is_closed_to_clients(member, &config) {
-        true => config_before_loopback(&connection, &config).await?,
+        true => config_before_loopback(connection, &config).await?,
         false => None,
     };
     let command = Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]);
-    let (status, output) = tokio::try_join!(
-        service::status(&connection, &member.layout),
-        connection.run(command.root().deadline(INSPECT_TIMEOUT))
-    )?;
+    let output = connection.run(command.root().deadline(INSPECT_TIMEOUT)).await?;
     let output = output.text();
     let fields = parse(&output);
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();

@@ -5,11 +5,11 @@ use super::voters;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::inspection::Directories;
 use crate::inspection::service::{self, LOG_LINES, log_lines};
+use crate::inspection::{Directories, Inspection, Part};
 use crate::membership::{self, host_of};
 use crate::quorum_probe::PLAN_SILENCE;
-use crate::restoring::inspect::{MemberHost, inspect_host};
+use crate::restoring::inspect::{MemberHost, inspect_for_restore};
 use crate::restoring::{self};
 use crate::steps::binaries::Release;
 use crate::survivor::DataDirState;
@@ -26,18 +26,13 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::{fatal_line, reports_damaged_database};
 use quorate_domain::operations::membership::HostNetwork;
 use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
-use quorate_remote::{Command, JournalStart, releases, strip_host_prefix};
+use quorate_remote::{Command, Host, JournalStart, releases, strip_host_prefix};
 use quorate_store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(15);
-
-/// Prints the host's IP addresses, or nothing if a process can listen on any address.
-const ADDRESSES_SCRIPT: &str = r#"PATH=$PATH:/usr/sbin:/sbin
-[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || ip -o address | awk '{ sub("/.*", "", $4); print $4 }'
-"#;
 
 /// Succeeds if a process listens on the TCP port `$1`, which is four hex digits.
 const PORT_IN_USE_SCRIPT: &str = r#"cat /proc/net/tcp* | grep -qE ":$1 0+:0000 0A ""#;
@@ -48,7 +43,6 @@ pub(super) struct SurvivorReport {
     pub member_hosts: Vec<MemberHost>,
     /// All members, the most up to date first.
     pub survivors: Vec<Survivor>,
-    pub archs: BTreeMap<HostId, Arch>,
     pub networks: BTreeMap<HostId, HostNetwork>,
     /// The hosts where an unfinished operation blocks the unit from starting, whether or not etcd is running.
     pub held: BTreeSet<HostId>,
@@ -180,18 +174,18 @@ pub(super) async fn inspect_survivors(
     }));
     let (probe, inspections) =
         tokio::join!(planner.probe_quorum(&target, &powered_off_names, PLAN_SILENCE), inspections);
-    let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+    let (mut survivors, mut held) = (Vec::new(), BTreeSet::new());
     let (mut member_hosts, mut networks) = (Vec::new(), BTreeMap::new());
     let mut signs_of_life = BTreeMap::new();
-    for (sign, (member_host, (survivor, status))) in inspections {
+    for (sign, (survivor, inspected)) in inspections {
         signs_of_life.extend(sign);
-        member_hosts.extend(member_host);
-        if let (Some(host), Some(status)) = (&survivor.host, status) {
-            archs.extend(status.arch.map(|arch| (host.clone(), arch)));
-            held.extend(status.held.then(|| host.clone()));
-            networks.insert(host.clone(), status.network);
-        }
         survivors.push(survivor);
+        let Some((member_host, inspection)) = inspected else { continue };
+        if let (Ok(status), Ok(addresses), host) = (inspection.service, inspection.addresses, &member_host.host) {
+            held.extend(status.held.then(|| host.id.clone()));
+            networks.insert(host.id.clone(), HostNetwork { addresses, ssh: host.address.parse().ok() });
+        }
+        member_hosts.push(member_host);
     }
     rank_survivors(&mut survivors);
     let mut original_members = survivors.clone();
@@ -201,7 +195,6 @@ pub(super) async fn inspect_survivors(
         cluster: record.id.clone(),
         member_hosts,
         survivors,
-        archs,
         networks,
         held,
         signs_of_life,
@@ -234,11 +227,12 @@ async fn observed_revisions(planner: &Planner, cluster: &ClusterId) -> Result<Ve
     Ok(samples)
 }
 
-/// Tests reachability with a single command, so that an unreachable host causes only one timeout. Connecting is not
-/// enough, because a pooled connection can appear open after the host has gone down.
-async fn check_host_reachable(planner: &Planner, host: &HostId, name: &str) -> Result<(), CallError> {
+/// Tests the connection with a single command, so that an unreachable host causes only one timeout. A pooled connection
+/// can appear open after the host has gone down.
+async fn reachable_host(planner: &Planner, host: &HostId, name: &str) -> Result<Arc<Host>, CallError> {
     let connection = planner.connect(host, name).await?;
-    connection.run(Command::new(["true"]).any_user().deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
+    connection.run(Command::new(["true"]).any_user().deadline(DEADLINE)).await?;
+    Ok(connection)
 }
 
 /// Returns the host of each member. A host that was registered after the cluster's adoption is found by its address.
@@ -260,56 +254,40 @@ pub(super) async fn inspect_member(
     host: Option<&HostSummary>,
     token: &str,
     is_silent: bool,
-) -> (Option<MemberHost>, (Survivor, Option<SurvivorHostStatus>)) {
-    let Some(host) = host else { return (None, inspect_survivor(planner, member, None, None).await) };
-    let unreachable = match is_silent {
-        true => Some("the host does not respond over SSH".into()),
-        false => check_host_reachable(planner, &host.id, &member.name).await.err(),
-    };
-    let inspection = match (&member.host, &unreachable) {
-        (None, _) => Err("the etcd startup method was not detected when the cluster was adopted".into()),
-        (Some(_), Some(cause)) => Err(cause.clone()),
-        (Some(_), None) => Box::pin(inspect_host(planner, member, host, token)).await,
-    };
-    let member_host = MemberHost { member: member.clone(), host: host.clone(), inspection };
-    let survivor = Box::pin(inspect_survivor(planner, member, Some(&member_host), unreachable)).await;
-    (Some(member_host), survivor)
-}
-
-async fn inspect_survivor(
-    planner: &Planner,
-    member: &ClusterMemberRecord,
-    member_host: Option<&MemberHost>,
-    unreachable: Option<CallError>,
-) -> (Survivor, Option<SurvivorHostStatus>) {
+) -> (Survivor, Option<(MemberHost, Inspection)>) {
     let mut survivor = Survivor {
         member: member.name.clone(),
-        host: None,
-        host_name: member.name.clone(),
+        host: host.map(|host| host.id.clone()),
+        host_name: host.map_or(&member.name, |host| &host.name).clone(),
         state: SurvivorState::Unknown,
         data: None,
-        problem: "host not registered".into(),
+        problem: String::new(),
         moved_data_path: String::new(),
         unmounted: String::new(),
         unfenced: true,
     };
-    let Some(member_host) = member_host else { return (survivor, None) };
-    (survivor.host, survivor.host_name) = (Some(member_host.host.id.clone()), member_host.host.name.clone());
-    survivor.state = SurvivorState::Unreachable;
-    let result = match unreachable {
-        Some(cause) => Err(cause),
-        None => read_status_and_data(planner, member, member_host).await,
+    let Some(host) = host else { return (Survivor { problem: "host not registered".into(), ..survivor }, None) };
+    let connection = match is_silent {
+        true => Err("the host does not respond over SSH".into()),
+        false => reachable_host(planner, &host.id, &member.name).await,
     };
-    match result {
+    let mut parts = vec![Part::Service, Part::Addresses];
+    parts.extend(member.host.is_some().then_some(Part::Config));
+    let inspection = Inspection::read(Some(host.clone()), connection.clone(), &member.layout, &parts).await;
+    let for_restore = match member.host {
+        Some(_) => Box::pin(inspect_for_restore(member, &inspection, token)).await,
+        None => Err("the etcd startup method was not detected when the cluster was adopted".into()),
+    };
+
+    let wal = for_restore.as_ref().ok().and_then(|found| found.wal_dir.clone());
+    match Box::pin(presence(connection, member, &inspection)).await {
         Err(reason) => {
-            survivor.problem = strip_host_prefix(&member_host.host.name, reason.into());
-            (survivor, None)
+            (survivor.state, survivor.problem) =
+                (SurvivorState::Unreachable, strip_host_prefix(&host.name, reason.into()));
         }
-        Ok((status, data)) => {
-            survivor.state = status.presence;
-            survivor.unfenced = member.layout.check_controllable().is_err();
-            survivor.problem.clear();
-            match data {
+        Ok((connection, state)) => {
+            (survivor.state, survivor.unfenced) = (state, member.layout.check_controllable().is_err());
+            match Box::pin(read_data(planner, &connection, member, wal)).await {
                 Ok(DataDirState::Present(member_data)) => survivor.data = Some(*member_data),
                 // Report the path even if no operation is unfinished: a rollback or fencing may have moved aside the
                 // only copy of some data.
@@ -320,66 +298,56 @@ async fn inspect_survivor(
                 }
                 Err(reason) => survivor.problem = reason.into(),
             }
-            (survivor, Some(status))
         }
     }
+    let member_host = MemberHost { member: member.clone(), host: host.clone(), inspection: for_restore };
+    (survivor, Some((member_host, inspection)))
 }
 
-pub(super) struct SurvivorHostStatus {
-    presence: SurvivorState,
-    arch: Option<Arch>,
-    held: bool,
-    network: HostNetwork,
-}
-
-/// Reads the unit's status and the member's data. The inner error says why the data could not be read.
-async fn read_status_and_data(
-    planner: &Planner,
+/// Whether etcd runs on a host that has answered all commands.
+async fn presence(
+    connection: Result<Arc<Host>, CallError>,
     member: &ClusterMemberRecord,
-    member_host: &MemberHost,
-) -> Result<(SurvivorHostStatus, Result<DataDirState, CallError>), CallError> {
-    let host = planner.connect(&member_host.host.id, &member_host.host.name).await?;
-    let uname = Command::new(["uname", "-m"]).any_user().deadline(DEADLINE);
-    let list_addresses = Command::script(ADDRESSES_SCRIPT, &[]).any_user().deadline(DEADLINE);
-    let (status, machine, addresses) =
-        tokio::try_join!(service::status(&host, &member.layout), host.run(uname), host.run(list_addresses))?;
-    let addresses: Vec<IpAddr> = addresses.text().lines().filter_map(|line| line.parse().ok()).collect();
-    let network = HostNetwork { addresses, ssh: member_host.host.address.parse().ok() };
-    let mut presence = status.presence;
-    if member.layout.check_controllable().is_err() {
-        // There is no unit to query, so the peer port shows whether etcd runs.
-        let [_, peer_port] = restoring::ports(member);
-        let port = format!("{peer_port:04X}");
-        let listens = host.run(Command::script(PORT_IN_USE_SCRIPT, &[&port]).deadline(DEADLINE)).await?.success();
-        presence = if listens { SurvivorState::Running } else { SurvivorState::Stopped };
+    inspection: &Inspection,
+) -> Result<(Arc<Host>, SurvivorState), CallError> {
+    let (host, status) = (connection?, inspection.service.clone()?);
+    inspection.addresses.as_ref().map_err(Clone::clone)?;
+    if member.layout.check_controllable().is_ok() {
+        return Ok((host, status.presence));
     }
-    let status =
-        SurvivorHostStatus { presence, arch: Arch::from_uname(machine.text().trim()), held: status.held, network };
+    // There is no unit to query, so the peer port shows whether etcd runs.
+    let port = format!("{:04X}", restoring::ports(member)[1]);
+    let listens = host.run(Command::script(PORT_IN_USE_SCRIPT, &[&port]).deadline(DEADLINE)).await?.success();
+    Ok((host, if listens { SurvivorState::Running } else { SurvivorState::Stopped }))
+}
+
+async fn read_data(
+    planner: &Planner,
+    host: &Host,
+    member: &ClusterMemberRecord,
+    wal: Option<String>,
+) -> Result<DataDirState, CallError> {
     if member.data_dir.is_empty() {
-        return Ok((status, Err("data directory unknown".into())));
+        return Err("data directory unknown".into());
     }
-    let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
-    let directories = Directories { data: member.data_dir.clone(), wal: wal.map(String::from) };
-    match planner.absent_volume(&host, member, &directories, None).await {
-        Ok(Some(change)) if change.is_missing => {
-            return Ok((status, Ok(DataDirState::Unmounted { mount_point: change.mount_point })));
-        }
-        Ok(_) => {}
-        Err(error) => return Ok((status, Err(error))),
+    let directories = Directories { data: member.data_dir.clone(), wal };
+    let volume = planner.absent_volume(host, member, &directories, None).await?;
+    if let Some(change) = volume.filter(|change| change.is_missing) {
+        return Ok(DataDirState::Unmounted { mount_point: change.mount_point });
     }
 
-    let mut data = directories.read(&host).await;
+    let mut data = directories.read(host).await;
     // Only a few database pages were read. etcd's own startup error reveals damage in the other pages.
     if let Ok(DataDirState::Present(data)) = &mut data
         && data.db_problem.is_empty()
         && data.log_end != WalState::Damaged
-        && let Ok(log) = service::logs(&host, &member.layout, &JournalStart::Last(LOG_LINES)).await
+        && let Ok(log) = service::logs(host, &member.layout, &JournalStart::Last(LOG_LINES)).await
     {
         let fatal = fatal_line(&log_lines(&log));
         let damage = fatal.filter(|line| reports_damaged_database(line));
         data.db_problem = damage.map(|line| format!("etcd failed to open it: {line}")).unwrap_or_default();
     }
-    Ok((status, data))
+    data
 }
 
 /// The newest patch release of `version`'s minor version that is available at `base`. `None` if there is none.

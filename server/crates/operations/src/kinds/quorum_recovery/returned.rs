@@ -49,7 +49,7 @@ impl Planner {
 
         let judge = async |excluded: &ExcludedHost| {
             let response = excluded.response.as_ref()?;
-            let (_, (state, _)) = inspect_member(self, &excluded.member, excluded.host.as_ref(), "", false).await;
+            let (state, _) = inspect_member(self, &excluded.member, excluded.host.as_ref(), "", false).await;
             ReturnedMember { responded_at: response.at, reported_revision: response.revision, state: &state }
                 .objection(source, source_revision)
         };

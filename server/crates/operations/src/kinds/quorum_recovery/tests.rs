@@ -50,7 +50,6 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
     let member_hosts = (1..=size).zip(&record.members).map(member_host).collect();
     let mut survivors: Vec<Survivor> = (1..=size).zip(&record.members).map(survivor).collect();
     quorate_domain::backups::snapshots::rank_survivors(&mut survivors);
-    let archs = (1..=up).map(|n| (host(n).id, Arch::Amd64)).collect();
     let snapshots = vec![Snapshot { cluster: Some(record.id.clone()), ..restoring::tests::sample() }];
     let (held, marks, now) = (Default::default(), Vec::new(), Timestamp(0));
     let cluster = record.id.clone();
@@ -58,7 +57,6 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
         cluster,
         member_hosts,
         survivors,
-        archs,
         networks: Default::default(),
         held,
         signs_of_life: Default::default(),
