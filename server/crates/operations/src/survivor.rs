@@ -6,8 +6,7 @@ mod read;
 mod wal;
 
 pub use read::{
-    DataDirState, StoredMember, inspect_data_dir, stored_members, stored_revision, stored_users, stored_version,
-    wal_dir_of,
+    DataDirState, inspect_data_dir, stored_members, stored_revision, stored_users, stored_version, wal_dir_of,
 };
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ pub(super) async fn is_confirmed(
         let own =
             stored.iter().find(|stored| stored.peer_urls.contains(&member.peer_url) || stored.name == member.name);
         return Ok(match own {
-            Some(own) => witnesses.member_ids.is_some_and(|ids| !ids.contains(&MemberId(own.id))),
+            Some(own) => witnesses.member_ids.is_some_and(|ids| !ids.contains(&own.id)),
             // The member has applied its own removal.
             None => !stored.is_empty(),
         });

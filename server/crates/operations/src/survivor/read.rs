@@ -5,8 +5,10 @@ use super::wal;
 use crate::error::CallError;
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
+use quorate_domain::MemberId;
 use quorate_domain::backups::snapshots::{LogPosition, SurvivingData, WalState};
 use quorate_domain::json_u64::JsonU64;
+use quorate_etcd::ListedMember;
 use quorate_etcd::stored_auth::AuthBuckets;
 use quorate_remote::{Command, Host, Output, RemoteError};
 use std::collections::VecDeque;
@@ -194,27 +196,32 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
 }
 
 #[derive(serde::Deserialize)]
-pub struct StoredMember {
+struct StoredMember {
     #[serde(default)]
-    pub id: u64,
-    /// Empty if the member has never started.
+    id: u64,
     #[serde(default)]
-    pub name: String,
+    name: String,
     #[serde(default, rename = "clientURLs")]
-    pub client_urls: Vec<String>,
+    client_urls: Vec<String>,
     #[serde(rename = "peerURLs")]
-    pub peer_urls: Vec<String>,
-    /// Whether the member joined as a learner. etcd before 3.5.20 does not record a promotion here.
+    peer_urls: Vec<String>,
     #[serde(default, rename = "isLearner")]
-    pub learner: bool,
+    is_learner: bool,
 }
 
-/// The members that the database in `data_dir` records.
-pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMember>, CallError> {
-    let stored =
-        bolt::members(&RemoteFile { host, path: &format!("{data_dir}/member/snap/db"), interrupted: &OnceLock::new() })
-            .await?;
-    stored.iter().map(|json| serde_json::from_slice(json).map_err(CallError::console)).collect()
+/// The members that the database in `data_dir` records. etcd before 3.5.20 does not record a promotion there.
+pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<ListedMember>, CallError> {
+    let (path, interrupted) = (format!("{data_dir}/member/snap/db"), OnceLock::new());
+    let stored = bolt::members(&RemoteFile { host, path: &path, interrupted: &interrupted }).await?;
+    stored.iter().map(|json| parse_member(json).map_err(CallError::console)).collect()
+}
+
+fn parse_member(json: &[u8]) -> Result<ListedMember, serde_json::Error> {
+    let StoredMember { id, name, mut peer_urls, mut client_urls, is_learner } = serde_json::from_slice(json)?;
+    // etcd's member list is sorted, and the inventory records the first URL.
+    peer_urls.sort();
+    client_urls.sort();
+    Ok(ListedMember { id: MemberId(id), name, peer_urls, client_urls, is_learner })
 }
 
 /// The revision of the database in `data_dir`, if it can be read.
@@ -431,6 +438,13 @@ mod tests {
         let output = read_at("/proc/self/mem", "0", "4");
         assert!(!output.status.success(), "{output:?}");
         assert!(String::from_utf8_lossy(&output.stderr).contains("Input/output error"), "{output:?}");
+    }
+
+    #[test]
+    fn member_json_from_the_etcd_database_is_parsed_with_its_64_bit_id_and_name() {
+        let json = r#"{"id":18446744073709551615,"peerURLs":["http://db1:2380"],"name":"a"}"#;
+        let member = parse_member(json.as_bytes()).expect("a member");
+        assert_eq!((member.id, member.name.as_str()), (MemberId(u64::MAX), "a"));
     }
 
     #[test]

@@ -4,8 +4,7 @@ use super::seed::SeedMember;
 use crate::context::Planner;
 use crate::discover::Locator;
 use crate::error::CallError;
-use crate::survivor::{self, StoredMember};
-use quorate_domain::MemberId;
+use crate::survivor;
 use quorate_domain::names::{split_url, url_host};
 use quorate_etcd::{ListedMember, bootstrap_member_id};
 use quorate_remote::Command;
@@ -26,9 +25,7 @@ pub(super) async fn members(
     let stored = survivor::stored_members(&host, &seed.server.data_dir).await;
     let configured = seed.server.config.as_ref().and_then(|config| Some((config.get("initial-cluster")?, config)));
     let (mut members, source) = match (stored, configured) {
-        (Ok(stored), _) if !stored.is_empty() => {
-            (stored.into_iter().map(to_listed_member).collect::<Vec<_>>(), database)
-        }
+        (Ok(stored), _) if !stored.is_empty() => (stored, database),
         (_, Some((peers, config))) => (
             parse_initial_cluster(peers, &seed.server.token),
             format!("initial-cluster in {}", config.main_file().path),
@@ -69,14 +66,6 @@ pub(super) async fn version(planner: &Planner, seed: &SeedMember) -> Result<Stri
     }
 }
 
-fn to_listed_member(stored: StoredMember) -> ListedMember {
-    let StoredMember { id, name, mut peer_urls, mut client_urls, learner } = stored;
-    // etcd's member list is sorted, and the inventory records the first URL.
-    peer_urls.sort();
-    client_urls.sort();
-    ListedMember { id: MemberId(id), name, peer_urls, client_urls, is_learner: learner }
-}
-
 /// Parses `initial-cluster`, which repeats a member's name for each of its peer URLs.
 fn parse_initial_cluster(peers: &str, token: &str) -> Vec<ListedMember> {
     let mut urls = BTreeMap::<&str, Vec<String>>::new();
@@ -109,12 +98,5 @@ mod tests {
         let summary: Vec<_> = members.iter().map(|member| (member.name.as_str(), member.peer_urls.len())).collect();
         assert_eq!(summary, [("a", 2), ("b", 1)]);
         assert_eq!(assumed_client_url(&members[1], "https://db1:2479").as_deref(), Some("https://db2:2479"));
-    }
-
-    #[test]
-    fn member_json_from_the_etcd_database_is_parsed_with_its_64_bit_id_and_name() {
-        let json = r#"{"id":18446744073709551615,"peerURLs":["http://db1:2380"],"name":"a"}"#;
-        let member = to_listed_member(serde_json::from_str(json).expect("a member"));
-        assert_eq!((member.id, member.name.as_str()), (MemberId(u64::MAX), "a"));
     }
 }

@@ -8,7 +8,7 @@ use crate::config::{MemberConfig, Reversal};
 use crate::diagnosis::InspectedMember;
 use crate::error::CallError;
 use crate::inspection::Directories;
-use crate::membership::PlanningContext;
+use crate::membership::{ClusterMember, PlanningContext};
 use crate::proven::{FileSet, ProvenSet, revert_target};
 use crate::reversions::lacks_binary;
 use crate::revert::{self, CaFiles, Reverted};
@@ -27,7 +27,7 @@ use quorate_domain::operations::revert::rule::{
 };
 use quorate_domain::operations::revert::{Reason, RevertChangeParams};
 use quorate_domain::pki::ClusterPki;
-use quorate_etcd::StatusReply;
+use quorate_etcd::{ListedMember, StatusReply};
 use quorate_remote::Host;
 use std::collections::BTreeMap;
 
@@ -233,17 +233,16 @@ impl Inputs<'_> {
     /// returns the names of the learners.
     async fn membership(&self, found: &[Found<'_>]) -> (Result<Membership, Reason>, Vec<String>) {
         let mut learners = Vec::new();
+        let mut listed = |member: &ListedMember, name: String| {
+            let was_promoted = |view: &MemberView| view.id == member.id && view.role == MemberRole::Voter;
+            learners.extend((member.is_learner && !self.last_known.iter().any(was_promoted)).then(|| name.clone()));
+            Listed { name, peer_urls: member.peer_urls.clone(), client_urls: member.client_urls.clone() }
+        };
         let observed = self.context.observation.as_ref().ok().map(|observation| {
-            let members = self.context.members.iter().map(|member| {
-                // A member publishes the name in its present file, even a wrong one.
-                let name = member.record.as_ref().map_or_else(|| member.name(), |record| record.name.clone());
-                learners.extend(member.listed.is_learner.then(|| name.clone()));
-                Listed {
-                    name,
-                    peer_urls: member.listed.peer_urls.clone(),
-                    client_urls: member.listed.client_urls.clone(),
-                }
-            });
+            // A member publishes the name in its present file, even a wrong one.
+            let name =
+                |member: &ClusterMember| member.record.as_ref().map_or_else(|| member.name(), |r| r.name.clone());
+            let members = self.context.members.iter().map(|member| listed(&member.listed, name(member)));
             (format!("{:x}", observation.list.cluster_id), Vec::from_iter(members))
         });
         let serves_own_data = |one: &Found| one.has_data_open() && self.status(one.member).is_some();
@@ -254,14 +253,8 @@ impl Inputs<'_> {
         let mut stored = Vec::new();
         for one in found {
             let Some(data) = one.data.as_ref().filter(|data| data.is_intact) else { continue };
-            let mut members = Vec::new();
-            for member in survivor::stored_members(one.host, &one.directories.data).await.unwrap_or_default() {
-                let was_promoted = |view: &MemberView| view.id.0 == member.id && view.role == MemberRole::Voter;
-                let is_learner = member.learner && !self.last_known.iter().any(was_promoted);
-                let listed = self.listed(member);
-                learners.extend(is_learner.then(|| listed.name.clone()));
-                members.push(listed);
-            }
+            let members = survivor::stored_members(one.host, &one.directories.data).await.unwrap_or_default();
+            let members = Vec::from_iter(members.iter().map(|member| listed(member, self.recorded_name(member))));
             stored.extend((!members.is_empty()).then(|| (data.cluster.clone(), members)));
         }
         match observed {
@@ -270,10 +263,9 @@ impl Inputs<'_> {
         }
     }
 
-    fn listed(&self, stored: survivor::StoredMember) -> Listed {
+    fn recorded_name(&self, stored: &ListedMember) -> String {
         let record = self.context.record.members.iter().find(|record| stored.peer_urls.contains(&record.peer_url));
-        let name = record.map_or(stored.name, |record| record.name.clone());
-        Listed { name, peer_urls: stored.peer_urls, client_urls: stored.client_urls }
+        record.map_or(&stored.name, |record| &record.name).clone()
     }
 
     fn newest_data<'f>(&self, one: &'f Found, cluster: &str) -> Result<(DataChoice, &'f StoredData), Reason> {
