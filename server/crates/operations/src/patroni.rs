@@ -13,7 +13,7 @@ use crate::plan::{Plan, Warning};
 use futures::FutureExt;
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::patroni::{self, PatroniCluster, PatroniNode, PatroniScope, WriteOutage};
+use quorate_domain::clusters::patroni::{self, PatroniCluster, PatroniNode, PatroniScope, WriteOutage, outage_check};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView, Scheme};
 use quorate_domain::operations::acceptance::{NO_GATEWAY, PATRONI_OUTAGE};
 use quorate_domain::operations::{OperationKind, OperationParams, Outage};
@@ -124,7 +124,7 @@ impl Planner {
         let stops_cluster = PATRONI_OUTAGE.applies_to(kind) && !is_down;
         let mut at_risk = Vec::new();
         for scope in scopes {
-            match scope.outage_check(outage).filter(|_| stops_cluster) {
+            match outage_check(scope, outage).filter(|_| stops_cluster) {
                 Some(check) => plan.checks.push(check),
                 None => at_risk.push(scope.clone()),
             }

@@ -25,7 +25,7 @@ use super::{EndpointResolver, MemberAddress};
 use crate::clock::Clock;
 use quorate_domain::clusters::expected::LossSummary;
 use quorate_domain::clusters::fleet::ClusterNotes;
-use quorate_domain::clusters::verdict::Assessment;
+use quorate_domain::clusters::verdict::{Assessment, judge_members};
 use quorate_domain::clusters::{
     ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability, UnitState,
 };
@@ -528,7 +528,8 @@ impl Poller {
         let mut view = assemble(&context, self.previous.as_deref());
         (view.notes, view.unfenced) = (inputs.notes, inputs.unfenced);
         (view.hazards, view.loss) = (inputs.hazards, inputs.loss);
-        view.judge(self.previous.as_deref(), &self.witnesses.evidence(&view), &inputs.assessment);
+        let peers = self.witnesses.evidence(&view);
+        judge_members(&mut view, self.previous.as_deref(), &peers, &inputs.assessment);
         date_quorum_loss(&mut view, self.leaderless_since);
         view.quota = self.sampler.lock().quota(view.quota, view.members.iter().map(|member| member.id));
         self.list.applied = min_applied_index(self.list.applied, &view);

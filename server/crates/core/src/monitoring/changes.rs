@@ -6,7 +6,7 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEventKind, ClusterRecord, ClusterView, MemberView};
 use quorate_domain::monitoring::changes::{Change, Difference, Health, Profile, Reading, Topic};
 use quorate_domain::monitoring::diagnosis::Diagnosis;
-use quorate_domain::monitoring::findings::Detail;
+use quorate_domain::monitoring::findings::{Detail, difference_details};
 use quorate_domain::operations::OperationKind as Kind;
 use quorate_domain::{OperationId, Timestamp};
 use quorate_store::{NewClusterEvent, OperationSpan};
@@ -55,7 +55,7 @@ fn event_lines(changes: &[(String, Vec<Change>)], operations: &[OperationSpan]) 
         });
 
         for (author, differences) in by_author {
-            for (_, line) in Detail::of_differences(member, &Difference::distinct(&differences), "") {
+            for (_, line) in difference_details(member, &Difference::distinct(&differences), "") {
                 let is_same =
                     |known: &Detail| (&known.topic, &known.text, &known.file) == (&line.topic, &line.text, &line.file);
                 match lines.iter_mut().find(|(other, known)| *other == author && is_same(known)) {

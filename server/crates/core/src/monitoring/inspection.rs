@@ -7,7 +7,7 @@ use crate::pki::PeerProbe;
 use futures::{StreamExt, future, stream};
 use quorate_domain::clusters::zones::critical_zones;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
-use quorate_domain::monitoring::findings::{Disk, Inspection, LoginFailure};
+use quorate_domain::monitoring::findings::{Disk, Inspection, LoginFailure, update_restorability};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationSummary;
 use quorate_domain::operations::plan::Verdict;
@@ -165,7 +165,7 @@ impl Monitoring {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(()) };
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
-        result.update_restorability(&record);
+        update_restorability(&mut result, &record);
         let schedule = self.store.defrag_schedule(&record.id).await?;
         result.has_defrag_schedule = schedule.is_some();
         result.defrag_refusal =

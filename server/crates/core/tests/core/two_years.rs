@@ -4,7 +4,9 @@
 use crate::support::snapshots::{hourly, local_vault};
 use crate::support::{DAY, Fixture, HOUR, MINUTE};
 use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::{NewSchedule, Retention, RetentionCandidate, Schedule, SnapshotState};
+use quorate_domain::backups::snapshots::{
+    NewSchedule, Retention, RetentionCandidate, Schedule, SnapshotState, expired_snapshots,
+};
 use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
 use quorate_domain::operations::tls::is_renewal_due;
 use quorate_domain::pki::{CertificateInfo, Validity};
@@ -137,7 +139,7 @@ impl World {
     }
 
     async fn check_retention(&self) {
-        let expired = RETENTION.expired(&self.taken, self.now);
+        let expired = expired_snapshots(&RETENTION, &self.taken, self.now);
         let stored = self.fixture.store.good_snapshots_by_schedule(&self.schedule.id).await.unwrap();
         for kept in self.taken.iter().filter(|snapshot| !expired.contains(&snapshot.id)) {
             assert!(stored.iter().any(|row| row.id == kept.id), "the snapshot of {} is gone", kept.at.to_utc_text());
@@ -201,7 +203,7 @@ async fn soak_cluster_always_has_a_recent_backup_or_a_critical_finding() {
     let last = taken.last().unwrap().at;
     assert!(now.0 - last.0 <= MAX_BACKUP_AGE);
 
-    let kept = taken.len() - RETENTION.expired(taken, last).len();
+    let kept = taken.len() - expired_snapshots(&RETENTION, taken, last).len();
     until(SETTLE_TIMEOUT, "retention has caught up", async || {
         fixture.store.good_snapshots_by_schedule(&schedule.id).await.unwrap().len() == kept
     })

@@ -14,7 +14,7 @@ pub use defaults::{
     DEFAULT_MAX_LOG_MIB, RecordingObstacle, counted_base_bytes, is_continuous_backup_wanted, log_size_limit,
 };
 pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
-pub use unattached::{UnattachedLog, log_expiry, log_expiry_note};
+pub use unattached::{UnattachedLog, expendable_bases, found_log, log_expiry, log_expiry_note};
 pub use undo::{EarlierState, KeySelection, earlier_backups};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};

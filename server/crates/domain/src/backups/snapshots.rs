@@ -25,7 +25,7 @@ pub use restore::{
     RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RestorePurpose, RevertRestoreParams,
     RevisionBump,
 };
-pub use retention::{Retention, RetentionCandidate};
+pub use retention::{Retention, RetentionCandidate, expired_snapshots};
 pub use revision_bump::{calculate_bump, samples_since_last_restore};
 pub use schedule::{NewSchedule, NextRun, Schedule, default_drill_cron};
 pub use survivors::{

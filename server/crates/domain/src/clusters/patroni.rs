@@ -239,52 +239,52 @@ impl PatroniScope {
     fn command(&self, action: &str) -> String {
         format!("`{}`", self.patronictl(action))
     }
+}
 
-    /// Fails if stopping the whole etcd cluster for this long is certain to harm a running scope.
-    pub fn outage_check(&self, outage: WriteOutage) -> Option<Check> {
-        let primary = self.leader.as_ref()?;
-        let (message, advice) = match outage {
-            WriteOutage::Permanent => (
-                format!("Patroni stores its state in this cluster, and cannot manage its primary {primary} without it"),
-                "Stop Patroni, or move it to another etcd cluster first".to_owned(),
-            ),
-            WriteOutage::Seconds(seconds) if seconds < self.retry_timeout || self.paused || self.failsafe_mode => {
-                return None;
-            }
-            WriteOutage::Seconds(_) => (
-                format!(
-                    "after {} s without etcd, Patroni demotes {primary}, and PostgreSQL rejects writes",
-                    self.retry_timeout
-                ),
-                format!("Run {} first", self.command("pause")),
-            ),
-        };
-        Some(PATRONI_OUTAGE.failure(self.name(), message, &advice))
-    }
-
-    /// Returns a warning if a write outage of up to `seconds` can affect this scope.
-    pub fn outage_warning(&self, seconds: u32) -> Option<String> {
-        let Self { retry_timeout, failsafe_mode, .. } = self;
-        if seconds < *retry_timeout || self.paused {
+/// Fails if stopping the whole etcd cluster for this long is certain to harm a running scope.
+pub fn outage_check(scope: &PatroniScope, outage: WriteOutage) -> Option<Check> {
+    let primary = scope.leader.as_ref()?;
+    let (message, advice) = match outage {
+        WriteOutage::Permanent => (
+            format!("Patroni stores its state in this cluster, and cannot manage its primary {primary} without it"),
+            "Stop Patroni, or move it to another etcd cluster first".to_owned(),
+        ),
+        WriteOutage::Seconds(seconds) if seconds < scope.retry_timeout || scope.paused || scope.failsafe_mode => {
             return None;
         }
-        let consequence = if *failsafe_mode {
-            "its primary keeps running only while it can reach all replicas (failsafe_mode)"
-        } else {
-            "its primary can be demoted, and PostgreSQL then rejects writes until etcd accepts them again"
-        };
-        let (name, pause) = (self.name(), self.command("pause"));
-        Some(format!(
-            "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {seconds} s: {consequence}. \
-             To prevent a demotion, run {pause} first."
-        ))
+        WriteOutage::Seconds(_) => (
+            format!(
+                "after {} s without etcd, Patroni demotes {primary}, and PostgreSQL rejects writes",
+                scope.retry_timeout
+            ),
+            format!("Run {} first", scope.command("pause")),
+        ),
+    };
+    Some(PATRONI_OUTAGE.failure(scope.name(), message, &advice))
+}
+
+/// Returns a warning if a write outage of up to `seconds` can affect this scope.
+pub fn outage_warning(scope: &PatroniScope, seconds: u32) -> Option<String> {
+    let PatroniScope { retry_timeout, failsafe_mode, .. } = scope;
+    if seconds < *retry_timeout || scope.paused {
+        return None;
     }
+    let consequence = if *failsafe_mode {
+        "its primary keeps running only while it can reach all replicas (failsafe_mode)"
+    } else {
+        "its primary can be demoted, and PostgreSQL then rejects writes until etcd accepts them again"
+    };
+    let (name, pause) = (scope.name(), scope.command("pause"));
+    Some(format!(
+        "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {seconds} s: {consequence}. \
+         To prevent a demotion, run {pause} first."
+    ))
 }
 
 /// Returns the warnings to show before a write outage.
 pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<String> {
     match outage {
-        WriteOutage::Seconds(outage) => scopes.iter().filter_map(|scope| scope.outage_warning(outage)).collect(),
+        WriteOutage::Seconds(outage) => scopes.iter().filter_map(|scope| outage_warning(scope, outage)).collect(),
         WriteOutage::Permanent if scopes.is_empty() => Vec::new(),
         WriteOutage::Permanent => {
             let names: Vec<String> = scopes.iter().map(PatroniScope::name).collect();
@@ -360,13 +360,12 @@ pub(crate) mod tests {
 
     #[test]
     fn no_patroni_warning_for_an_outage_below_retry_timeout() {
-        assert_eq!(scope(10, false).outage_warning(9), None);
+        assert_eq!(outage_warning(&scope(10, false), 9), None);
         assert!(
-            scope(10, false)
-                .outage_warning(10)
+            outage_warning(&scope(10, false), 10)
                 .is_some_and(|w| w.contains("demoted") && w.contains("patronictl pause pg"))
         );
-        assert!(scope(10, true).outage_warning(12).is_some_and(|w| w.contains("failsafe_mode")));
+        assert!(outage_warning(&scope(10, true), 12).is_some_and(|w| w.contains("failsafe_mode")));
     }
 
     #[test]
@@ -399,7 +398,7 @@ pub(crate) mod tests {
 
     #[test]
     fn outage_warning_includes_the_citus_group() {
-        let warning = PatroniScope { group: Some(2), ..scope(10, false) }.outage_warning(10).expect("a warning");
+        let warning = outage_warning(&PatroniScope { group: Some(2), ..scope(10, false) }, 10).expect("a warning");
         assert!(
             warning.contains("pg (Citus group 2)") && warning.contains("`patronictl pause pg --group 2`"),
             "{warning}"
@@ -412,11 +411,11 @@ pub(crate) mod tests {
         let paused = PatroniScope { paused: true, ..running.clone() };
         let failsafe = PatroniScope { failsafe_mode: true, ..running.clone() };
         let fails = |outage| {
-            [&running, &paused, &failsafe, &scope(10, false)].map(|scope| scope.outage_check(outage).is_some())
+            [&running, &paused, &failsafe, &scope(10, false)].map(|scope| outage_check(scope, outage).is_some())
         };
         assert_eq!(fails(WriteOutage::Seconds(9)), [false; 4]);
         assert_eq!(fails(WriteOutage::Seconds(60)), [true, false, false, false]);
         assert_eq!(fails(WriteOutage::Permanent), [true, true, true, false]);
-        assert_eq!(paused.outage_warning(60), None);
+        assert_eq!(outage_warning(&paused, 60), None);
     }
 }

@@ -248,8 +248,8 @@ fn join_as_sentence(parts: &[String]) -> String {
 mod tests {
     use super::*;
     use crate::etcd::version::Version;
+    use crate::fixtures;
     use crate::hosts::HostKey;
-    use crate::hosts::preflight::sample;
     use crate::json_u64::JsonU64;
 
     fn key(n: &str) -> HostKey {
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn history_records_a_new_kernel_but_not_free_space() {
-        let before = HostFacts { data_size: JsonU64(20 << 30), ..sample::facts() };
+        let before = HostFacts { data_size: JsonU64(20 << 30), ..fixtures::host_facts() };
         let mut after = before.clone();
         after.taken_at = Timestamp(9);
         after.data_free = JsonU64(1);
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn history_records_etcd_install_upgrade_and_removal() {
         let with_version = |version| {
-            let mut facts = sample::facts();
+            let mut facts = fixtures::host_facts();
             facts.etcd.binary_version = version;
             facts
         };
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn history_records_only_changed_fields() {
-        let host = HostSummary { facts: Some(sample::facts()), ..sample::host() };
+        let host = HostSummary { facts: Some(fixtures::host_facts()), ..fixtures::host() };
         assert_eq!(change_events(&host, &host, ["a", "a"]), []);
         let mut after = HostSummary { labels: vec!["env=prod".into()], ..host.clone() };
         after.facts.as_mut().expect("facts").cpus = 4;
@@ -334,11 +334,11 @@ mod tests {
 
     #[test]
     fn edit_event_lists_the_changed_settings() {
-        let before = sample::host();
+        let before = fixtures::host();
         let after = HostSummary { name: "db1".into(), elevation: Elevation::Sudo, ..before.clone() };
         assert_eq!(
             describe_settings_change(&before, &after, ["root@a:22", "ops@a:22"]),
-            "Name lab1 → db1; root@a:22 → ops@a:22; uses sudo without a password"
+            "Name lab3 → db1; root@a:22 → ops@a:22; uses sudo without a password"
         );
         assert_eq!(describe_settings_change(&before, &before, ["a", "a"]), "");
     }

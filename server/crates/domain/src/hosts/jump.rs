@@ -69,14 +69,13 @@ pub fn removal_blocker(hosts: &[HostSummary], host: &HostSummary) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hosts::preflight::sample;
 
     fn id(n: u8) -> HostId {
         HostId::from_random([n; 10])
     }
 
     fn host(n: u8, jump: Option<u8>) -> HostSummary {
-        HostSummary { id: id(n), name: format!("lab{n}"), jump: jump.map(id), ..sample::host() }
+        HostSummary { id: id(n), name: format!("lab{n}"), jump: jump.map(id), ..crate::fixtures::host() }
     }
 
     /// Host 4 is reached through 3, 3 through 2, and 2 through 1. Host 5 is reached directly.

@@ -20,7 +20,7 @@ mod trial;
 pub use command::HostCommand;
 pub use exit::MemberExit;
 pub use failure::LogClaim;
-pub use firewall::{Firewall, FirewallTool};
+pub use firewall::{Firewall, FirewallTool, open_ports_command};
 pub use input::MemberInput;
 pub use inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NeedKind, NextStartConfig,

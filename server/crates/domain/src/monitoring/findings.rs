@@ -45,6 +45,7 @@ pub use console::{
 };
 pub use console_disk::{ConsoleDisk, unverified_snapshot_finding};
 pub use culprits::culprit_findings;
+pub use differences::difference_details;
 pub use expiry::{UsedToken, release_list_finding, server_certificate_finding, token_expiry_finding};
 pub use explanations::Investigation;
 pub use incidents::Incidents;
@@ -54,6 +55,7 @@ pub use policy::{Input, Policy};
 pub use protections::{Protection, ProtectionStates, Protections};
 pub use readiness::{
     Disk, FormerEndpoint, Inspection, LoginFailure, certificate_expiry_finding, client_certificate_finding,
+    update_restorability,
 };
 pub use renewal::{FAILED_RENEWAL_MILLIS, failed_renewal_finding};
 pub use replay::RuleInput;

@@ -12,7 +12,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::before_loss::always_kept;
 use quorate_domain::backups::snapshots::{
     NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
-    StoragePurpose,
+    StoragePurpose, expired_snapshots,
 };
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::unattended::Work;
@@ -362,7 +362,7 @@ impl Backups {
         let to_candidate =
             |row: &Snapshot| RetentionCandidate { id: row.id.clone(), at: row.at, protected: row.protected };
         let candidates: Vec<RetentionCandidate> = snapshots.iter().map(to_candidate).chain(next).collect();
-        let expired = schedule.settings.retention.expired(&candidates, now);
+        let expired = expired_snapshots(&schedule.settings.retention, &candidates, now);
         let keep: Vec<SnapshotId> = always_kept(&snapshots, &intact_times).iter().map(|row| row.id.clone()).collect();
         snapshots.retain(|row| expired.contains(&row.id) && !keep.contains(&row.id));
         snapshots.reverse();

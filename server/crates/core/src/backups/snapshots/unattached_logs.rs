@@ -9,7 +9,9 @@ use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use crate::permit::{Permit, act, scope_of};
 use futures::future::try_join_all;
-use quorate_domain::backups::continuous::{BaseSnapshot, DEFAULT_RETENTION_HOURS, UnattachedLog, log_expiry};
+use quorate_domain::backups::continuous::{
+    BaseSnapshot, DEFAULT_RETENTION_HOURS, UnattachedLog, expendable_bases, found_log, log_expiry,
+};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::plural::format_bytes;
@@ -123,7 +125,7 @@ impl Backups {
             let known = current.iter().find(|log| log.id == *id);
             let is_unchanged = known.is_some() == before.unattached.contains(id);
             if is_unchanged && !before.attached.contains(id) && !attached.contains(id) {
-                let found = UnattachedLog::found(vault, *segments, total.clone());
+                let found = found_log(vault, *segments, total.clone());
                 tx.save_unattached_timeline(&found.identified_by(known, bases.get(id).copied())).await?;
             }
         }
@@ -188,7 +190,7 @@ impl Backups {
         }
 
         let mut bases = Vec::new();
-        for row in log.expendable_bases(self.snapshots_in(&log.vault).await?) {
+        for row in expendable_bases(log, self.snapshots_in(&log.vault).await?) {
             // Only the row of a registered cluster's snapshot has its hold.
             let hold = self.store.snapshot_folders(&row.id).await?.and_then(|folders| folders.hold());
             if hold.is_none_or(|hold| hold.until <= self.now()) {

@@ -55,23 +55,6 @@ pub fn log_expiry_note(time: &str) -> String {
 }
 
 impl UnattachedLog {
-    /// A timeline that a scan has found. `total` has the size and the times of all its segments.
-    pub fn found(vault: &VaultId, segments: u64, total: SegmentInfo) -> Self {
-        Self {
-            id: total.timeline,
-            vault: vault.clone(),
-            cluster: None,
-            cluster_name: String::new(),
-            discovered: true,
-            segments: JsonU64(segments),
-            bytes: JsonU64(total.bytes),
-            from_time: total.first_at,
-            to_time: total.last_at,
-            removed_at: None,
-            expires_at: None,
-        }
-    }
-
     fn add(&mut self, part: &Self) {
         self.segments.0 += part.segments.0;
         self.bytes.0 += part.bytes.0;
@@ -127,18 +110,35 @@ impl UnattachedLog {
         let (cluster, cluster_name) = (base.owning_cluster().cloned(), base.cluster_name.clone());
         Self { cluster, cluster_name, discovered: base.discovered, ..self }
     }
+}
 
-    /// The base snapshots that are deleted with the log. The cluster's last data stays, also that from before a loss.
-    /// `snapshots` are those of the log's storage, newest first.
-    pub fn expendable_bases(&self, mut snapshots: Vec<Snapshot>) -> Vec<Snapshot> {
-        snapshots.retain(|row| {
-            self.cluster.is_some() && row.roles_of == self.cluster && !row.discovered && BaseSnapshot::of(row).is_some()
-        });
-        let usable = || snapshots.iter().filter(|row| BaseSnapshot::of(row).is_some_and(|base| base.usable));
-        let kept = [usable().next(), usable().find(|row| !row.after_loss)].map(|row| row.map(|row| row.id.clone()));
-        snapshots.retain(|row| !self.discovered && !row.protected && !kept.contains(&Some(row.id.clone())));
-        snapshots
+/// A timeline that a scan has found. `total` has the size and the times of all its segments.
+pub fn found_log(vault: &VaultId, segments: u64, total: SegmentInfo) -> UnattachedLog {
+    UnattachedLog {
+        id: total.timeline,
+        vault: vault.clone(),
+        cluster: None,
+        cluster_name: String::new(),
+        discovered: true,
+        segments: JsonU64(segments),
+        bytes: JsonU64(total.bytes),
+        from_time: total.first_at,
+        to_time: total.last_at,
+        removed_at: None,
+        expires_at: None,
     }
+}
+
+/// The base snapshots that are deleted with the log. The cluster's last data stays, also that from before a loss.
+/// `snapshots` are those of the log's storage, newest first.
+pub fn expendable_bases(log: &UnattachedLog, mut snapshots: Vec<Snapshot>) -> Vec<Snapshot> {
+    snapshots.retain(|row| {
+        log.cluster.is_some() && row.roles_of == log.cluster && !row.discovered && BaseSnapshot::of(row).is_some()
+    });
+    let usable = || snapshots.iter().filter(|row| BaseSnapshot::of(row).is_some_and(|base| base.usable));
+    let kept = [usable().next(), usable().find(|row| !row.after_loss)].map(|row| row.map(|row| row.id.clone()));
+    snapshots.retain(|row| !log.discovered && !row.protected && !kept.contains(&Some(row.id.clone())));
+    snapshots
 }
 
 #[cfg(test)]
@@ -156,7 +156,7 @@ mod tests {
         let name = format!("log_tl-a_{0:020}_{0:020}_0_{1}_1_0.seg", 5, minute * 60_000);
         let segment = SegmentInfo::parse(&name, 10).unwrap();
         let segment = SegmentInfo { timeline: TimelineId::from_random([timeline; 10]), ..segment };
-        UnattachedLog::found(&VaultId::from_random([1; 10]), 1, segment)
+        found_log(&VaultId::from_random([1; 10]), 1, segment)
     }
 
     fn removed(timeline: u8) -> UnattachedLog {
@@ -210,7 +210,7 @@ mod tests {
             Snapshot { discovered: true, ..base(8) },
         ];
 
-        assert_eq!(removed(1).expendable_bases(snapshots.clone()), [snapshots[1].clone(), base(4)]);
-        assert!(UnattachedLog { discovered: true, ..removed(1) }.expendable_bases(snapshots).is_empty());
+        assert_eq!(expendable_bases(&removed(1), snapshots.clone()), [snapshots[1].clone(), base(4)]);
+        assert!(expendable_bases(&UnattachedLog { discovered: true, ..removed(1) }, snapshots).is_empty());
     }
 }

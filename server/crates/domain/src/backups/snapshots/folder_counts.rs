@@ -77,7 +77,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Counts a keyspace that has so many keys under each prefix.
-    pub(crate) fn counts(prefixes: &[(impl AsRef<str>, u64)]) -> FolderCounts {
+    pub(crate) fn folder_counts(prefixes: &[(impl AsRef<str>, u64)]) -> FolderCounts {
         let keys =
             prefixes.iter().flat_map(|(prefix, keys)| (0..*keys).map(move |n| format!("{}{n}", prefix.as_ref())));
         let mut counter = FolderCounter::default();
@@ -90,7 +90,7 @@ pub(super) mod tests {
     #[test]
     fn folder_counts_cover_interleaved_folders_but_no_overlong_name() {
         let [longest, too_long] = [254, 255].map(|bytes| format!("/{}/", "x".repeat(bytes)));
-        let all = counts(&[("a:b", 2), ("a:c/", 3), ("a:d", 4), (longest.as_str(), 5), (too_long.as_str(), 6)]);
+        let all = folder_counts(&[("a:b", 2), ("a:c/", 3), ("a:d", 4), (longest.as_str(), 5), (too_long.as_str(), 6)]);
 
         let found = ["", "a:", "a:c/", &longest, &too_long].map(|folder| all.at_most(&Key::raw(folder)));
         assert_eq!(found, [20, 6, 3, 5, 0]);
@@ -100,7 +100,7 @@ pub(super) mod tests {
     fn folder_counts_keep_large_folders_and_parents_and_do_not_call_the_others_empty() {
         let mut prefixes: Vec<_> = (0..2 * MAX_FOLDERS).map(|n| (format!("/{n}/only/"), 2)).collect();
         prefixes.push(("/zz/large/".into(), 50));
-        let all = counts(&prefixes);
+        let all = folder_counts(&prefixes);
 
         assert_eq!(all.listed().count(), MAX_FOLDERS);
         assert_eq!(["/zz/", "/zz/large/", "/absent/"].map(|folder| all.at_most(&Key::raw(folder))), [50, 50, 2]);

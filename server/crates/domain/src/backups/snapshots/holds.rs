@@ -203,8 +203,8 @@ impl Snapshot {
 #[cfg(test)]
 mod tests {
     use super::super::SnapshotOrigin;
-    use super::super::folder_counts::tests::counts;
     use super::*;
+    use crate::backups::snapshots::folder_counts::tests::folder_counts;
 
     pub(super) const DAY: i64 = 86_400_000;
 
@@ -217,7 +217,7 @@ mod tests {
     fn add(history: &mut Vec<CountedSnapshot>, day: u8, prefixes: &[(impl AsRef<str>, u64)]) {
         let Snapshot { id, at, .. } = row(day, i64::from(day) * DAY);
         let index = history.partition_point(|older| older.at < at);
-        let folders = SnapshotFolders::new(counts(prefixes));
+        let folders = SnapshotFolders::new(folder_counts(prefixes));
         history.insert(index, CountedSnapshot { id, at, is_usable: true, folders });
         update_holds(history, index);
     }

@@ -45,40 +45,38 @@ const DAY_MILLIS: i64 = 86_400_000;
 /// Maps a timestamp to the number of its period.
 type PeriodNumberFn = fn(Timestamp) -> i64;
 
-impl Retention {
-    /// Returns the snapshots to delete at `now`. `snapshots` are the intact snapshots, in any order.
-    pub fn expired(&self, snapshots: &[RetentionCandidate], now: Timestamp) -> Vec<SnapshotId> {
-        let mut newest_first: Vec<&RetentionCandidate> = snapshots.iter().collect();
-        newest_first.sort_by_key(|snapshot| std::cmp::Reverse((snapshot.at, snapshot.id.clone())));
-        let mut keep = vec![false; newest_first.len()];
-        let rules: [(u32, PeriodNumberFn); 5] = [
-            (self.last, |at| at.0),
-            (self.hourly, |at| at.0.div_euclid(3_600_000)),
-            (self.daily, |at| at.0.div_euclid(DAY_MILLIS)),
-            (self.weekly, Timestamp::week_number),
-            (self.monthly, Timestamp::month_number),
-        ];
-        for (count, period) in rules {
-            let (mut remaining, mut previous_period) = (count, None);
-            for (snapshot, keep) in newest_first.iter().zip(&mut keep) {
-                let current_period = period(snapshot.at);
-                if remaining > 0 && previous_period != Some(current_period) {
-                    previous_period = Some(current_period);
-                    remaining -= 1;
-                    *keep = true;
-                }
+/// Returns the snapshots to delete at `now`. `snapshots` are the intact snapshots, in any order.
+pub fn expired_snapshots(retention: &Retention, snapshots: &[RetentionCandidate], now: Timestamp) -> Vec<SnapshotId> {
+    let mut newest_first: Vec<&RetentionCandidate> = snapshots.iter().collect();
+    newest_first.sort_by_key(|snapshot| std::cmp::Reverse((snapshot.at, snapshot.id.clone())));
+    let mut keep = vec![false; newest_first.len()];
+    let rules: [(u32, PeriodNumberFn); 5] = [
+        (retention.last, |at| at.0),
+        (retention.hourly, |at| at.0.div_euclid(3_600_000)),
+        (retention.daily, |at| at.0.div_euclid(DAY_MILLIS)),
+        (retention.weekly, Timestamp::week_number),
+        (retention.monthly, Timestamp::month_number),
+    ];
+    for (count, period) in rules {
+        let (mut remaining, mut previous_period) = (count, None);
+        for (snapshot, keep) in newest_first.iter().zip(&mut keep) {
+            let current_period = period(snapshot.at);
+            if remaining > 0 && previous_period != Some(current_period) {
+                previous_period = Some(current_period);
+                remaining -= 1;
+                *keep = true;
             }
         }
-        let too_old =
-            |at: Timestamp| self.max_age_days.is_some_and(|days| now.since(at) > u64::from(days) * DAY_MILLIS as u64);
-        newest_first
-            .iter()
-            .zip(keep)
-            .enumerate()
-            .filter(|(index, (snapshot, keep))| *index > 0 && !snapshot.protected && (!keep || too_old(snapshot.at)))
-            .map(|(_, (snapshot, _))| snapshot.id.clone())
-            .collect()
     }
+    let too_old =
+        |at: Timestamp| retention.max_age_days.is_some_and(|days| now.since(at) > u64::from(days) * DAY_MILLIS as u64);
+    newest_first
+        .iter()
+        .zip(keep)
+        .enumerate()
+        .filter(|(index, (snapshot, keep))| *index > 0 && !snapshot.protected && (!keep || too_old(snapshot.at)))
+        .map(|(_, (snapshot, _))| snapshot.id.clone())
+        .collect()
 }
 
 #[cfg(test)]
@@ -97,7 +95,7 @@ mod tests {
     const KEEP_NONE: Retention = Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None };
 
     fn retained_indexes(policy: Retention, snapshots: &[RetentionCandidate], now: i64) -> Vec<usize> {
-        let expired = policy.expired(snapshots, Timestamp(now));
+        let expired = expired_snapshots(&policy, snapshots, Timestamp(now));
         (0..snapshots.len()).filter(|i| !expired.contains(&snapshots[*i].id)).collect()
     }
 
@@ -155,11 +153,11 @@ mod tests {
             }).collect();
             let now = Timestamp(10_000 * HOUR);
             let policy = Retention { last, daily, ..KEEP_NONE };
-            let expired = policy.expired(&snapshots, now);
+            let expired = expired_snapshots(&policy, &snapshots, now);
             let newest = snapshots.iter().max_by_key(|snapshot| (snapshot.at, snapshot.id.clone())).expect("at least one snapshot");
             prop_assert!(!expired.contains(&newest.id));
             prop_assert!(snapshots.iter().all(|snapshot| !snapshot.protected || !expired.contains(&snapshot.id)));
-            let expired_with_larger_policy = Retention { last: last + 1, daily: daily + 1, ..KEEP_NONE }.expired(&snapshots, now);
+            let expired_with_larger_policy = expired_snapshots(&Retention { last: last + 1, daily: daily + 1, ..KEEP_NONE }, &snapshots, now);
             prop_assert!(expired_with_larger_policy.iter().all(|id| expired.contains(id)));
         }
     }

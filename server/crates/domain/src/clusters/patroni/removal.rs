@@ -34,6 +34,7 @@ pub fn seconds_left(members: &[MemberView], remaining: &[String], seconds: u32, 
 mod tests {
     use super::*;
     use crate::clusters::ClusterView;
+    use crate::clusters::verdict::judge_members;
     use crate::fixtures;
 
     /// Three voters, of which one more is healthy every 100 s.
@@ -41,7 +42,7 @@ mod tests {
         let mut previous = None;
         for (healthy, at) in [(2, 0), (3, 100_000), (3, 200_000)] {
             let mut view = ClusterView { taken_at: Timestamp(at), ..fixtures::cluster_with_voters(3, healthy) };
-            view.judge(previous.as_ref(), &[], &Default::default());
+            judge_members(&mut view, previous.as_ref(), &[], &Default::default());
             previous = Some(view);
         }
         previous.unwrap()

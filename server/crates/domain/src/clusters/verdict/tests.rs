@@ -30,7 +30,7 @@ fn state_after(millis: i64, mut view: ClusterView, peers: &[PeerEvidence]) -> Ve
     for now in [0, millis] {
         let previous = view.clone();
         view.taken_at = Timestamp(now);
-        view.judge(Some(&previous), peers, &assessment);
+        judge_members(&mut view, Some(&previous), peers, &assessment);
     }
     view.members[4].verdict.state
 }
@@ -83,7 +83,7 @@ fn recent_report_of_a_stopped_unit_outranks_the_peers() {
 /// Judges `view` at `now`, with its own verdicts as the previous ones.
 fn judged(view: &ClusterView, now: i64, peers: &[PeerEvidence], assessment: &Assessment) -> ClusterView {
     let mut next = ClusterView { taken_at: Timestamp(now), ..view.clone() };
-    next.judge(Some(view), peers, assessment);
+    judge_members(&mut next, Some(view), peers, assessment);
     next
 }
 

@@ -4,6 +4,7 @@ use super::inspection::{
     ConfigError, Data, DataFileStatus, Disk, EtcdProcess, FileReadError, MemberInspection, NeedKind, NextStartConfig,
     UnitNeed,
 };
+use super::listener::port_in_use_cause;
 use super::{Cause, CauseKind as Kind, HostCommand, Remedy, Repair, failure, partial};
 use crate::Timestamp;
 use crate::backups::snapshots::SurvivorState;
@@ -498,7 +499,7 @@ fn bind_failure_cause(host: &MemberInspection, url: &str, member: &ClusterMember
     let listener = host.listeners.iter().find(|other| other.port == port && overlaps(&other.address))?;
     let is_members_port =
         [&member.peer_url, &member.client_url].into_iter().any(|url| split_url(url).is_ok_and(|(_, own)| own == port));
-    (!is_own_listener(host, &listener.process, port)).then(|| listener.cause(is_members_port))
+    (!is_own_listener(host, &listener.process, port)).then(|| port_in_use_cause(listener, is_members_port))
 }
 
 /// In a crash loop, the member's PID changes during the inspection. If the port belonged to another etcd, the member's

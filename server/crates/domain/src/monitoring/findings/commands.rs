@@ -5,7 +5,7 @@ use super::{ClusterObservation, Finding, FindingCode as Code, Input};
 use crate::clusters::{ConnectionMode, MemberView};
 use crate::monitoring::activity::MemberActivity;
 use crate::monitoring::changes::{Difference, Topic};
-use crate::monitoring::diagnosis::{CauseKind, HostCommand, LinkFault, MemberDiagnosis};
+use crate::monitoring::diagnosis::{CauseKind, HostCommand, LinkFault, MemberDiagnosis, open_ports_command};
 use crate::names::split_url;
 
 /// These kernel values describe the system, and cannot be set back.
@@ -44,7 +44,7 @@ fn member_commands(finding: &Finding, member: &MemberView, observed: &ClusterObs
         }
         Code::PeerLinkDown => {
             let firewall = samples().filter_map(|sample| sample.symptoms.firewall.as_ref()).find(|(at, _)| *at == name);
-            Vec::from_iter(firewall.map(|(_, firewall)| firewall.open_command(&peers(member, observed))))
+            Vec::from_iter(firewall.map(|(_, firewall)| open_ports_command(firewall, &peers(member, observed))))
         }
         Code::NoQuorum
         | Code::Unreachable
@@ -100,7 +100,7 @@ fn firewall_command(
         && finding.cause.is_none_or(|kind| kind == CauseKind::Unknown)
         && observed.view.reach == ConnectionMode::Direct
         && member.poll_failed();
-    (blocks_peer || blocks_console).then(|| firewall.open_command(&peers(member, observed)))
+    (blocks_peer || blocks_console).then(|| open_ports_command(firewall, &peers(member, observed)))
 }
 
 fn link_command(finding: &Finding, diagnosis: &MemberDiagnosis) -> Option<HostCommand> {

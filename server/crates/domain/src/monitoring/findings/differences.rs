@@ -112,7 +112,7 @@ fn in_order(mut lines: Vec<(i32, Detail)>) -> Vec<(i32, Detail)> {
         let has_same_error =
             |known: &Detail| line.topic == LOG && !line.values.is_empty() && known.values == line.values;
         match merged.iter_mut().find(|(_, known)| is_same(known) || has_same_error(known)) {
-            Some((_, known)) => known.merge(line),
+            Some((_, known)) => merge(known, line),
             None => {
                 let repeats = merged.iter().any(|(_, known)| (known.topic == LOG) == (line.topic == LOG));
                 merged.push((if repeats { rank + REPEATED_KIND } else { rank }, line));
@@ -133,7 +133,7 @@ fn ranked_lines(member: &MemberDiagnosis, shows_own: bool) -> Vec<(i32, Detail)>
     let facts = Vec::from_iter(differences.facts.iter().filter(|fact| shows_own || !fact.is_own).cloned());
     let messages = differences.messages.iter().filter(|message| !message.is_commonplace);
     let messages = messages.map(|message| message_line(&member.member, message));
-    Detail::of_differences(&member.member, &facts, peer).into_iter().chain(messages).collect()
+    difference_details(&member.member, &facts, peer).into_iter().chain(messages).collect()
 }
 
 fn message_line(member: &str, message: &Message) -> (i32, Detail) {
@@ -143,47 +143,45 @@ fn message_line(member: &str, message: &Message) -> (i32, Detail) {
     (rank, Detail { topic, values, at, ..Detail::about(member, text) })
 }
 
-impl Detail {
-    /// One line with its rank for each topic and file. `peer` is the reference of the differences without a time.
-    pub fn of_differences(member: &str, differences: &[Difference], peer: &str) -> Vec<(i32, Self)> {
-        let key = |fact: &Difference| {
-            (fact.topic, fact.file.clone(), fact.is_pending, fact.is_own, fact.at.is_none(), fact.rank / 45)
-        };
-        let mut sorted: Vec<&Difference> = differences.iter().collect();
-        sorted.sort_by_key(|fact| (key(fact), Reverse(fact.rank)));
+/// One line with its rank for each topic and file. `peer` is the reference of the differences without a time.
+pub fn difference_details(member: &str, differences: &[Difference], peer: &str) -> Vec<(i32, Detail)> {
+    let key = |fact: &Difference| {
+        (fact.topic, fact.file.clone(), fact.is_pending, fact.is_own, fact.at.is_none(), fact.rank / 45)
+    };
+    let mut sorted: Vec<&Difference> = differences.iter().collect();
+    sorted.sort_by_key(|fact| (key(fact), Reverse(fact.rank)));
 
-        let line = |group: &[&Difference]| {
-            let (first, shown) = (group[0], &group[..group.len().min(MAX_NAMES_PER_LINE)]);
-            let mut text = Vec::from_iter(shown.iter().map(|fact| describe(fact, peer))).join(", ");
-            if group.len() > shown.len() {
-                text += &format!(", and {} more", group.len() - shown.len());
-            }
-            if first.is_pending {
-                text += ", from its next start";
-            }
-            if first.is_own {
-                text += ", by an operation of the console";
-            }
-
-            let values = shown.iter().filter_map(|fact| describe_values(fact, peer, shown.len() > 1));
-            let (topic, values) = (first.topic.label().to_owned(), Vec::from_iter(values).join("; "));
-            let (file, at) = (first.file.clone(), group.iter().map(|fact| fact.at).max().flatten());
-            (first.rank, Self { topic, values, file, at, ..Self::about(member, text) })
-        };
-        sorted.chunk_by(|a, b| key(a) == key(b)).map(line).collect()
-    }
-
-    fn merge(&mut self, other: Self) {
-        if other.members.iter().all(|member| self.members.contains(member)) {
-            return;
+    let line = |group: &[&Difference]| {
+        let (first, shown) = (group[0], &group[..group.len().min(MAX_NAMES_PER_LINE)]);
+        let mut text = Vec::from_iter(shown.iter().map(|fact| describe(fact, peer))).join(", ");
+        if group.len() > shown.len() {
+            text += &format!(", and {} more", group.len() - shown.len());
         }
-        if self.values != other.values && self.members.len() == 1 && !self.values.is_empty() {
-            self.values = format!("on {}: {}", self.members[0], self.values);
+        if first.is_pending {
+            text += ", from its next start";
         }
-        self.members.extend(other.members);
-        self.members.sort();
-        self.at = self.at.min(other.at);
+        if first.is_own {
+            text += ", by an operation of the console";
+        }
+
+        let values = shown.iter().filter_map(|fact| describe_values(fact, peer, shown.len() > 1));
+        let (topic, values) = (first.topic.label().to_owned(), Vec::from_iter(values).join("; "));
+        let (file, at) = (first.file.clone(), group.iter().map(|fact| fact.at).max().flatten());
+        (first.rank, Detail { topic, values, file, at, ..Detail::about(member, text) })
+    };
+    sorted.chunk_by(|a, b| key(a) == key(b)).map(line).collect()
+}
+
+fn merge(known: &mut Detail, other: Detail) {
+    if other.members.iter().all(|member| known.members.contains(member)) {
+        return;
     }
+    if known.values != other.values && known.members.len() == 1 && !known.values.is_empty() {
+        known.values = format!("on {}: {}", known.members[0], known.values);
+    }
+    known.members.extend(other.members);
+    known.members.sort();
+    known.at = known.at.min(other.at);
 }
 
 fn describe(Difference { name, before, after, at, .. }: &Difference, peer: &str) -> String {

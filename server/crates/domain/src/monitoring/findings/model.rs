@@ -8,7 +8,7 @@ mod truth;
 use super::{FindingCode as Code, *};
 use crate::backups::snapshots::BackupHealth;
 use crate::clusters::fleet::Maintenance;
-use crate::clusters::verdict::Assessment;
+use crate::clusters::verdict::{Assessment, judge_members};
 use crate::clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
 use crate::monitoring::diagnosis::Diagnosis;
 use crate::operations::{OperationState, OperationSummary};
@@ -160,7 +160,7 @@ impl Console {
             truth.advance_to(start + second);
             let previous = self.view.clone();
             truth.poll(&mut self.view);
-            self.view.judge(Some(&previous), &truth.peer_metrics(), &self.assessment);
+            judge_members(&mut self.view, Some(&previous), &truth.peer_metrics(), &self.assessment);
 
             let observed = ClusterObservation {
                 view: &self.view,

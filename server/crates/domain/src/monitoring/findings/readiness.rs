@@ -55,7 +55,7 @@ pub struct Inspection {
     pub drift: Vec<(String, Vec<String>)>,
     /// Whether `repair_drift` can repair any of the drift.
     pub repairable: bool,
-    /// The result of [`Self::update_restorability`].
+    /// Why the console could not restore a snapshot into this cluster.
     pub not_restorable: Option<Finding>,
     /// The checks of host requirements that a restore would fail.
     pub unmet_restore_needs: Vec<Check>,
@@ -101,22 +101,6 @@ pub struct FormerEndpoint {
 }
 
 impl Inspection {
-    /// Records whether the console could restore a snapshot into this cluster.
-    pub fn update_restorability(&mut self, record: &ClusterRecord) {
-        let without_volume = record.members.iter().filter(|m| m.layout.container.is_some() && m.data_dir.is_empty());
-        self.members_without_volume = without_volume.map(|member| member.name.clone()).collect();
-
-        // Restoring needs no CA.
-        let restore = capability(record, &ClusterPki::default(), OperationKind::RestoreInPlace);
-        self.not_restorable = (!restore.possible).then(|| {
-            // A cluster without any registered host was adopted only to be monitored.
-            let managed = record.members.iter().any(|member| member.host.is_some());
-            let severity = if managed { Severity::Warning } else { Severity::Advice };
-            let problem = format!("A snapshot could not be restored into this cluster. {}.", restore.reason);
-            Finding::new(Code::NotRestorable, severity, problem).with_advice(&format!("{}.", restore.remedy))
-        });
-    }
-
     /// Updates the expiry times of the certificates that could be read. Unreadable certificates keep their last known
     /// expiry time.
     pub fn set_certificates(&mut self, all: &[CertificateStatus]) {
@@ -134,6 +118,22 @@ impl Inspection {
             self.ca_warning_days = CA_WARNING_DAYS.min(ca.lifetime_days() / 3);
         }
     }
+}
+
+/// Records whether the console could restore a snapshot into this cluster.
+pub fn update_restorability(inspection: &mut Inspection, record: &ClusterRecord) {
+    let without_volume = record.members.iter().filter(|m| m.layout.container.is_some() && m.data_dir.is_empty());
+    inspection.members_without_volume = without_volume.map(|member| member.name.clone()).collect();
+
+    // Restoring needs no CA.
+    let restore = capability(record, &ClusterPki::default(), OperationKind::RestoreInPlace);
+    inspection.not_restorable = (!restore.possible).then(|| {
+        // A cluster without any registered host was adopted only to be monitored.
+        let managed = record.members.iter().any(|member| member.host.is_some());
+        let severity = if managed { Severity::Warning } else { Severity::Advice };
+        let problem = format!("A snapshot could not be restored into this cluster. {}.", restore.reason);
+        Finding::new(Code::NotRestorable, severity, problem).with_advice(&format!("{}.", restore.remedy))
+    });
 }
 
 impl CertificateStatus {

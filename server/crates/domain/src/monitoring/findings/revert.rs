@@ -55,45 +55,45 @@ impl Reversion {
         };
         all.into_iter().filter(is_same).map(|other| other.member.clone()).collect()
     }
+}
 
-    /// Whether the revert can remove a cause of this kind.
-    fn bears_on(&self, kind: CauseKind) -> bool {
-        use CauseKind as K;
-        let has_setting = |end: &str| self.settings.iter().any(|name| name.ends_with(end));
-        let changes_tls = self.has_tls || has_setting("-file") || has_setting("-auth");
-        match kind {
-            K::Unknown | K::Unverified | K::SlowStart | K::Crash => true,
-            K::InvalidConfiguration | K::HarmfulSetting => self.has_config,
-            K::Listener | K::PortInUse | K::Address => has_setting("-urls"),
-            K::PeerNetwork => has_setting("-urls") || changes_tls || !self.variables.is_empty(),
-            K::DataDirectory | K::OtherCluster | K::DataLost | K::DataDamaged | K::RemovedMember => has_setting("-dir"),
-            K::Certificate | K::Client => changes_tls,
-            K::Permissions | K::Unit | K::Stall => self.has_service,
-            K::Binary | K::Disk | K::CertificateExpired | K::Login | K::DataInUse => false,
-            K::PendingChange | K::Stopped | K::Process | K::Quota => false,
-        }
+/// Whether the revert can remove a cause of this kind.
+fn bears_on(reversion: &Reversion, kind: CauseKind) -> bool {
+    use CauseKind as K;
+    let has_setting = |end: &str| reversion.settings.iter().any(|name| name.ends_with(end));
+    let changes_tls = reversion.has_tls || has_setting("-file") || has_setting("-auth");
+    match kind {
+        K::Unknown | K::Unverified | K::SlowStart | K::Crash => true,
+        K::InvalidConfiguration | K::HarmfulSetting => reversion.has_config,
+        K::Listener | K::PortInUse | K::Address => has_setting("-urls"),
+        K::PeerNetwork => has_setting("-urls") || changes_tls || !reversion.variables.is_empty(),
+        K::DataDirectory | K::OtherCluster | K::DataLost | K::DataDamaged | K::RemovedMember => has_setting("-dir"),
+        K::Certificate | K::Client => changes_tls,
+        K::Permissions | K::Unit | K::Stall => reversion.has_service,
+        K::Binary | K::Disk | K::CertificateExpired | K::Login | K::DataInUse => false,
+        K::PendingChange | K::Stopped | K::Process | K::Quota => false,
     }
+}
 
-    /// The restarts that apply any change also cause elections, so these count only against some changes.
-    fn can_cause(&self, code: Code) -> bool {
-        let is_timeout = |name: &String| name == "election-timeout" || name == "heartbeat-interval";
-        match code {
-            Code::FrequentElections => self.has_service || self.settings.iter().any(is_timeout),
-            // Rejecting a client can be the purpose of the change.
-            Code::RejectedClients => false,
-            code => code.policy().is_failure,
-        }
+/// The restarts that apply any change also cause elections, so these count only against some changes.
+fn can_cause(reversion: &Reversion, code: Code) -> bool {
+    let is_timeout = |name: &String| name == "election-timeout" || name == "heartbeat-interval";
+    match code {
+        Code::FrequentElections => reversion.has_service || reversion.settings.iter().any(is_timeout),
+        // Rejecting a client can be the purpose of the change.
+        Code::RejectedClients => false,
+        code => code.policy().is_failure,
     }
+}
 
-    fn removes(&self, cause: &Cause) -> bool {
-        match &cause.remedy {
-            Remedy::Repair(Repair::Setting(name, _)) => self.settings.contains(name),
-            Remedy::Repair(Repair::FileOwner(path)) => self.files.contains(path) || self.has_service,
-            Remedy::Manual if cause.kind == CauseKind::Permissions => self.has_service || self.has_tls,
-            // A start loses nothing, and only its failure shows that the change is harmful.
-            Remedy::Start | Remedy::Repair(Repair::Enable | Repair::Unmask | Repair::RemoveStartTimeout) => false,
-            _ => self.bears_on(cause.kind),
-        }
+fn removes(reversion: &Reversion, cause: &Cause) -> bool {
+    match &cause.remedy {
+        Remedy::Repair(Repair::Setting(name, _)) => reversion.settings.contains(name),
+        Remedy::Repair(Repair::FileOwner(path)) => reversion.files.contains(path) || reversion.has_service,
+        Remedy::Manual if cause.kind == CauseKind::Permissions => reversion.has_service || reversion.has_tls,
+        // A start loses nothing, and only its failure shows that the change is harmful.
+        Remedy::Start | Remedy::Repair(Repair::Enable | Repair::Unmask | Repair::RemoveStartTimeout) => false,
+        _ => bears_on(reversion, cause.kind),
     }
 }
 
@@ -111,9 +111,9 @@ fn explains_member(member: &MemberDiagnosis, now: Timestamp) -> bool {
     let Some(reversion) = &member.reversion else { return false };
     let is_applied = has_applied_change(member, reversion, now);
     if member.blockers().next().is_none() {
-        return is_applied && member.causes.first().is_some_and(|cause| reversion.removes(cause));
+        return is_applied && member.causes.first().is_some_and(|cause| removes(reversion, cause));
     }
-    (is_applied || reversion.is_unproven) && member.blockers().all(|cause| reversion.removes(cause))
+    (is_applied || reversion.is_unproven) && member.blockers().all(|cause| removes(reversion, cause))
 }
 
 /// Whether `failures` show that the cluster is unwell now. Elections count for an hour, and two rollouts cause enough.
@@ -125,7 +125,7 @@ pub fn prevents_proof(failures: &[Code]) -> bool {
 /// Whether a finding blames the member's present files. `failures` are those of a cluster whose members all work.
 pub fn blames_files(member: &MemberDiagnosis, failures: &[Code], now: Timestamp) -> bool {
     let is_suspect = |reversion: &Reversion| {
-        let can_cause = failures.iter().any(|code| reversion.can_cause(*code));
+        let can_cause = failures.iter().any(|code| can_cause(reversion, *code));
         reversion.breaks_v2_clients || (can_cause && has_applied_change(member, reversion, now))
     };
     member.reversion.as_ref().is_some_and(is_suspect) || explains_member(member, now)
@@ -179,10 +179,10 @@ fn is_suspect(member: &MemberDiagnosis, finding: &Finding, observed: &ClusterObs
         Code::DataLost | Code::Corrupt | Code::DataDivergence | Code::LoginFailed => false,
         code => {
             let is_about_other = subject.is_some() && !is_subject;
-            reversion.can_cause(code)
+            can_cause(reversion, code)
                 && finding.fix.is_none()
                 && !is_about_other
-                && finding.cause.is_none_or(|kind| reversion.bears_on(kind))
+                && finding.cause.is_none_or(|kind| bears_on(reversion, kind))
                 && has_applied_change(member, reversion, observed.now)
         }
     }

@@ -106,7 +106,6 @@ impl Silence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::monitoring::findings::{FindingStatus, Incidents};
     use FindingCode as C;
     use Severity::{Advice, Critical, Warning};
 
@@ -148,18 +147,6 @@ mod tests {
             let is_covered = silence(silenced, Critical).covers(None, &finding(found, Critical));
             assert_eq!(is_covered, expected, "{silenced:?}, {found:?}");
         }
-    }
-
-    #[test]
-    fn worse_finding_fires_beside_a_silenced_one_of_its_incident() {
-        let current = [finding(C::MemberDown, Warning), finding(C::SplitCluster, Critical)].map(|finding| {
-            let silenced = silence(C::MemberDown, Warning).covers(None, &finding);
-            FindingStatus { cluster: None, cluster_name: String::new(), finding, silenced, dismissed: false }
-        });
-
-        let mut incidents = Incidents::default();
-        let fired = [0, 60_000].map(|now| incidents.advance(&current, &[], &[], Timestamp(now))).concat();
-        assert_eq!(fired.iter().map(|alert| alert.finding.code).collect::<Vec<_>>(), [C::SplitCluster]);
     }
 
     #[test]

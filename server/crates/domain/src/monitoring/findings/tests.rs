@@ -371,7 +371,7 @@ fn finding_rules_report_the_expected_code_and_severity() {
             layout: Default::default(),
         };
         let record = ClusterRecord { members: vec![member], ..fixtures::cluster_record() };
-        c.inspection.get_or_insert_default().update_restorability(&record);
+        update_restorability(c.inspection.get_or_insert_default(), &record);
     });
 }
 
@@ -640,4 +640,20 @@ fn scheduled_defragmentation_that_a_check_has_refused_is_reported() {
     assert!(
         findings.iter().any(|finding| finding.code == Code::DefragBlocked && finding.problem.contains("10 MiB free"))
     );
+}
+
+#[test]
+fn worse_finding_fires_beside_a_silenced_one_of_its_incident() {
+    let (code, severity, until) = (Code::MemberDown, Severity::Warning, Timestamp(1));
+    let request = NewSilence { cluster: None, code, subject: "db1".into(), severity, until, reason: "disk".into() };
+    let silence = request.into_silence(SilenceId::from_random([1; 10]), String::new(), "anna".into());
+    let worse = Finding::new(Code::SplitCluster, Severity::Critical, "").with_subject("db1");
+    let current = [silence.finding(), worse].map(|finding| {
+        let silenced = silence.covers(None, &finding);
+        FindingStatus { cluster: None, cluster_name: String::new(), finding, silenced, dismissed: false }
+    });
+
+    let mut incidents = Incidents::default();
+    let fired = [0, 60_000].map(|now| incidents.advance(&current, &[], &[], Timestamp(now))).concat();
+    assert_eq!(fired.iter().map(|alert| alert.finding.code).collect::<Vec<_>>(), [Code::SplitCluster]);
 }

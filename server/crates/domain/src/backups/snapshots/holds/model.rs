@@ -1,9 +1,9 @@
 //! Runs retention against a model of a cluster that loses keys. No live comparison takes part.
 
-use super::super::folder_counts::tests::counts;
-use super::super::{Retention, RetentionCandidate};
+use super::super::{Retention, RetentionCandidate, expired_snapshots};
 use super::tests::{DAY, row};
 use super::*;
+use crate::backups::snapshots::folder_counts::tests::folder_counts;
 use proptest::prelude::*;
 
 const FOLDERS: [&str; 5] = ["/apps/billing/", "/apps/shop/", "/config/", "flags:", "/jobs/"];
@@ -78,7 +78,7 @@ impl World {
             if self.is_paused || !self.stored.contains(&id) || self.counted.iter().any(|own| own.id == id) {
                 continue;
             }
-            let folders = SnapshotFolders::new(counts(&Vec::from_iter(FOLDERS.into_iter().zip(keys))));
+            let folders = SnapshotFolders::new(folder_counts(&Vec::from_iter(FOLDERS.into_iter().zip(keys))));
             let index = self.counted.partition_point(|older| older.at < at);
             self.counted.insert(index, CountedSnapshot { id, at, is_usable: true, folders });
             update_holds(&mut self.counted, index);
@@ -99,7 +99,7 @@ impl World {
         let kept = kept_snapshots(&rows, &counted, Timestamp(self.now));
 
         let candidate = |row: &Snapshot| RetentionCandidate { id: row.id.clone(), at: row.at, protected: false };
-        let expired = rules.expired(&Vec::from_iter(rows.iter().map(candidate)), Timestamp(self.now));
+        let expired = expired_snapshots(&rules, &Vec::from_iter(rows.iter().map(candidate)), Timestamp(self.now));
         self.stored.retain(|id| !expired.contains(id) || kept.contains_key(id));
         self.counted.retain(|own| self.stored.contains(&own.id));
 

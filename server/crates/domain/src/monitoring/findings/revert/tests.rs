@@ -309,7 +309,7 @@ fn revert_removes_a_lack_of_access_only_with_the_file_or_the_service() {
     ];
     let removes = |kind, remedy| {
         let cause = Cause::new(kind, "it fails", remedy);
-        reversions.each_ref().map(|reversion| reversion.removes(&cause))
+        reversions.each_ref().map(|reversion| removes(reversion, &cause))
     };
 
     let owner = Remedy::Repair(Repair::FileOwner(FILE.into()));
