@@ -7,8 +7,8 @@ use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance};
 use quorate_domain::clusters::journal::{JournalLine, LineLevel, MemberJournal};
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
+use quorate_domain::diff::{DiffChange, DiffLine};
 use quorate_domain::etcd::version::Version;
-use quorate_domain::hosts::task::HostTask;
 use quorate_domain::hosts::{Contact, HostSummary, Trust};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
@@ -16,9 +16,8 @@ use quorate_domain::keys::{
 };
 use quorate_domain::operations::OperationSummary;
 use quorate_domain::operations::approval::ApprovalRequest;
-use quorate_domain::operations::plan::{
-    Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict,
-};
+use quorate_domain::operations::host_task::HostTask;
+use quorate_domain::operations::plan::{Check, EffectView, OperationClass, PlanStep, PlanView, Verdict};
 use quorate_domain::{
     ApprovalId, ClusterId, HostId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId, VaultId,
 };

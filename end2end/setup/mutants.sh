@@ -12,4 +12,4 @@ end2end/setup/tools.sh mutants
 use_private_build
 unset CARGO_TARGET_DIR
 mkdir -p target
-exec cargo mutants --package quorate-domain --output target ${filter:+--re "$filter"}
+exec cargo mutants --package quorate-domain --package quorate-rules --output target ${filter:+--re "$filter"}

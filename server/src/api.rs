@@ -80,7 +80,7 @@ pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
     ),
     components(schemas(
         problem::ProblemBody,
-        quorate_domain::clusters::live::LiveMessage,
+        quorate_domain::live::LiveMessage,
     )),
     modifiers(&SharedComponents)
 )]

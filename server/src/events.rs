@@ -20,9 +20,9 @@ use quorate_core::actor::Actor;
 use quorate_core::live::{LiveSubscription, SerializedMessage};
 use quorate_core::permit::{Permit, act};
 use quorate_core::{Console, CoreError};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyWatchEvents};
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, ClusterId, OperationId, Problem, Rights, Scope, Timestamp};
 use serde::Deserialize;
 use std::collections::{HashMap, VecDeque};
@@ -439,7 +439,7 @@ fn sse_event(serialized: &SerializedMessage) -> Event {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::KeyRule;
+    use quorate_domain::auth::key_rules::KeyRule;
     use quorate_domain::{ClusterRole, Role, RoleAssignment};
 
     fn key_message(cluster: ClusterId) -> LiveMessage {

@@ -9,7 +9,7 @@ use crate::rpc::{decode_response, network_error};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::keys::NOTICE_HEADER;
+use quorate_domain::auth::private::NOTICE_HEADER;
 use quorate_domain::{Problem, ProblemKind};
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;

@@ -9,7 +9,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use std::time::Duration;
 
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(300);

@@ -1,12 +1,12 @@
 //! Decodes stream messages.
 
 use quorate_domain::backups::snapshots::Snapshot;
-use quorate_domain::clusters::fleet::BulkCheckProgress;
 use quorate_domain::clusters::journal::MemberJournal;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, delta};
 use quorate_domain::keys::KeyWatchEvents;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::approval::ApprovalRequest;
+use quorate_domain::operations::bulk_hosts::BulkCheckProgress;
 use quorate_domain::operations::{LogEntry, OperationSummary, OutputLine, StepState};
 use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId};
 use serde::Deserialize;

@@ -13,8 +13,8 @@ use crate::rpc::findings::{ALERTS_PER_PAGE, AlertsPage};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
-use quorate_domain::ClusterId;
-use quorate_domain::monitoring::findings::{Alert, Finding, Severity};
+use quorate_domain::monitoring::findings::{Alert, Finding};
+use quorate_domain::{ClusterId, Severity};
 
 static RESOLVED_COLUMNS: [Column; 7] = [
     Column::text("Cluster"),

@@ -58,11 +58,11 @@ use crate::rpc::clusters::ClusterPage;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{ClusterView, ConnectionMode, HealthReason};
-use quorate_domain::hosts::task::HostTask;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::{Action, ClusterId, HostId, MemberId};
 
 /// The toast after a cluster is removed from the console.

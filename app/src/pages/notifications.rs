@@ -13,9 +13,8 @@ use crate::pages::auth::settings;
 use crate::rpc;
 use editor::ChannelToEdit;
 use leptos::prelude::*;
-use quorate_domain::ProblemKind;
-use quorate_domain::monitoring::findings::Severity;
 use quorate_domain::notifications::Channel;
+use quorate_domain::{ProblemKind, Severity};
 use std::convert::identity;
 use std::time::Duration;
 

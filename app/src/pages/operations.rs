@@ -16,7 +16,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 
 const COLUMNS: [Column; 6] = [

@@ -8,7 +8,7 @@ use crate::pages::page_head;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
-use quorate_domain::report::tables::{ReportTable, ReportTables};
+use quorate_domain::report::{ReportTable, ReportTables};
 
 /// The length of a date with its time.
 const SHORT_CELL_BYTES: usize = 16;

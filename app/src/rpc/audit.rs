@@ -2,7 +2,7 @@
 
 use super::wire::calls;
 use quorate_domain::audit::{AuditFilter, AuditPage, AuditVerdict};
-use quorate_domain::report::tables::ReportTables;
+use quorate_domain::report::ReportTables;
 
 calls! {
     /// Returns one page of matching records, newest first.

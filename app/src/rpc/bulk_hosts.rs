@@ -2,10 +2,10 @@
 
 use super::wire::calls;
 use quorate_domain::HostId;
-use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::hosts::history::HostEvent;
+use quorate_domain::operations::bulk_hosts::{BulkCheckProgress, HostSelection};
+use quorate_domain::operations::host_history::HostEvent;
 use serde::{Deserialize, Serialize};
 
 /// The number of host events per page.

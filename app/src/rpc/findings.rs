@@ -2,12 +2,12 @@
 
 use super::wire::calls;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::expected::Queue;
 use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
-    Alert, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Reversion, Silence, Thresholds,
+    Alert, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Queue, Reversion, Silence,
+    Thresholds,
 };
 use serde::{Deserialize, Serialize};
 

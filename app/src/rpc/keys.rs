@@ -1,6 +1,7 @@
 //! Keys, values, edits, leases and key access rules. Values are sent only in bodies, never in a URL.
 
 use super::wire::calls;
+use quorate_domain::auth::key_rules::{KeyRule, KeySettings};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, UserId, keys};
 
@@ -67,15 +68,15 @@ calls! {
     operator fn revoke_lease(cluster: ClusterId, id: LeaseId, confirm: Option<String>) -> ();
 
     /// Returns the masking rules and the undo retention.
-    viewer fn key_settings(cluster: ClusterId) -> keys::KeySettings;
+    viewer fn key_settings(cluster: ClusterId) -> KeySettings;
 
-    admin fn set_key_settings(cluster: ClusterId, settings: keys::KeySettings, version: EditVersion) -> ();
+    admin fn set_key_settings(cluster: ClusterId, settings: KeySettings, version: EditVersion) -> ();
 
     /// Returns the rules for which keys a user may read and write.
-    admin fn key_rules(user: UserId) -> Vec<keys::KeyRule>;
+    admin fn key_rules(user: UserId) -> Vec<KeyRule>;
 
     /// Replaces a user's key access rules.
-    admin fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>, version: EditVersion) -> ();
+    admin fn set_key_rules(user: UserId, rules: Vec<KeyRule>, version: EditVersion) -> ();
 
     /// Returns one page of the differences between two clusters, revisions or prefixes.
     operator fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> keys::ComparePage as PageScan;

@@ -1,7 +1,7 @@
 //! A cluster's readiness list, and the steps that need no form.
 
 use super::wire::calls;
-use quorate_domain::clusters::readiness::{Readiness, StepCode};
+use quorate_domain::monitoring::readiness::{Readiness, StepCode};
 use quorate_domain::{ClusterId, VaultId};
 
 calls! {

@@ -9,10 +9,10 @@ use crate::data::{BoxedView, memo};
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::SnapshotId;
-use quorate_domain::backups::before_loss::latest;
 use quorate_domain::backups::good_data::GoodSource;
-use quorate_domain::backups::snapshots::{RevisionBump, Snapshot};
+use quorate_domain::backups::snapshots::{Snapshot, latest};
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::restore::RevisionBump;
 use quorate_domain::problem::FieldError;
 
 const MAX_LISTED_SNAPSHOTS: usize = 20;

@@ -13,11 +13,12 @@ use crate::rpc;
 use crate::wizards::{form_or_review, plan_request, query_param};
 use leptos::prelude::*;
 use quorate_domain::backups::good_data::GoodSource;
-use quorate_domain::backups::snapshots::{RestoreNewParams, RestorePurpose, RevisionBump, Snapshot};
+use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::Scheme;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::operations::restore::{RestoreNewParams, RestorePurpose, RevisionBump};
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId};
 

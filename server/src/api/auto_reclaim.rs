@@ -6,7 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::unattended::space::{AutoReclaim, AutoReclaimSetting};
+use quorate_domain::unattended::{AutoReclaim, AutoReclaimSetting};
 use quorate_domain::{ClusterId, Scope};
 
 /// Get the state of automatic space reclamation

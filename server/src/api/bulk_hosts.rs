@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::operations::bulk_hosts::{BulkCheckProgress, HostSelection};
 use quorate_domain::{HostId, Problem};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

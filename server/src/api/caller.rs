@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderValue, header};
 use quorate_core::Console;
 use quorate_core::actor::{Actor, AuthMethod};
 use quorate_core::permit::{ActionMarker, Permit};
-use quorate_domain::keys::{KEY_RULES_NOTICE, NOTICE_HEADER};
+use quorate_domain::auth::private::{KEY_RULES_NOTICE, NOTICE_HEADER};
 use quorate_domain::{ClusterId, Problem, ProblemKind, Scope};
 use serde::de::DeserializeOwned;
 use std::fmt::Display;

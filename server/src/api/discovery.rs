@@ -6,7 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::clusters::discovery::{TargetGroup, target_groups};
+use quorate_rules::monitoring::discovery::{TargetGroup, target_groups};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -7,12 +7,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::clusters::expected::{AcceptLoss, Queue};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::activity::Activity;
-use quorate_domain::monitoring::diagnosis::Diagnosis;
-use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus};
+use quorate_domain::monitoring::findings::{AcceptLoss, Alert, AlertState, FindingSettings, FindingStatus, Queue};
 use quorate_domain::{ClusterId, Scope};
+use quorate_rules::monitoring::diagnosis::Diagnosis;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

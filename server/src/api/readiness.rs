@@ -6,7 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::clusters::readiness::Readiness;
+use quorate_domain::monitoring::readiness::Readiness;
 use quorate_domain::{ClusterId, Scope};
 
 /// Get a cluster's readiness for production

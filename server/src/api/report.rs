@@ -7,8 +7,8 @@ use crate::transfers::report::{ReportQuery, create};
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::report::Report;
-use quorate_domain::report::check::DailyCheck;
+use quorate_rules::report::Report;
+use quorate_rules::report::check::DailyCheck;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -1,7 +1,7 @@
 use super::{Docs, PAGES, markdown};
-use quorate_domain::clusters::readiness::StepCode;
 use quorate_domain::manual;
 use quorate_domain::monitoring::findings::FindingCode;
+use quorate_domain::monitoring::readiness::StepCode;
 use quorate_domain::operations::OperationKind;
 use std::path::Path;
 

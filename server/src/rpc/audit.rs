@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use quorate_app::rpc::audit::Calls;
 use quorate_core::act;
 use quorate_domain::audit::{AuditFilter, AuditPage, AuditVerdict};
-use quorate_domain::report::tables::ReportTables;
+use quorate_domain::report::ReportTables;
 use quorate_domain::{Problem, ProblemKind};
 
 #[async_trait]

@@ -5,10 +5,10 @@ use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::bulk_hosts::{Calls, EVENT_PAGE_SIZE, HostsPage};
 use quorate_core::act;
-use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::hosts::history::HostEvent;
+use quorate_domain::operations::bulk_hosts::{BulkCheckProgress, HostSelection};
+use quorate_domain::operations::host_history::HostEvent;
 use quorate_domain::{HostId, Problem};
 
 #[async_trait]

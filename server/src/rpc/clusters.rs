@@ -7,13 +7,13 @@ use quorate_app::rpc::clusters::{Calls, ClusterPage, NewCredentials};
 use quorate_app::session::SecretInput;
 use quorate_core::{RawCredentials, act};
 use quorate_domain::backups::snapshots;
-use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::KnownPatroni;
 use quorate_domain::clusters::removal::CredentialLoss;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::edits::EditVersion;
+use quorate_domain::monitoring::banner::PendingOperation;
 use quorate_domain::operations::moves::MoveStatus;
 use quorate_domain::{ClusterId, HostId, OperationId, Problem, Scope, SecretId, SnapshotId};
 

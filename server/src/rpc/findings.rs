@@ -5,12 +5,12 @@ use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::findings::{ALERTS_PER_PAGE, AlertsPage, Calls};
 use quorate_core::act;
-use quorate_domain::clusters::expected::{AcceptLoss, Queue};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
-    AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Reversion, Thresholds,
+    AcceptLoss, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Queue, Reversion,
+    Thresholds,
 };
 use quorate_domain::{ClusterId, Problem, Scope};
 

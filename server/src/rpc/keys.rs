@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use quorate_app::rpc::keys::Calls;
 use quorate_core::act;
 use quorate_core::keys::MovePermit;
+use quorate_domain::auth::key_rules::{KeyRule, KeySettings};
 use quorate_domain::edits::EditVersion;
 use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, Problem, Scope, UserId, keys};
 
@@ -138,7 +139,7 @@ impl Calls for RequestContext {
         Ok(())
     }
 
-    async fn key_settings(&self, cluster: ClusterId) -> Result<keys::KeySettings, Problem> {
+    async fn key_settings(&self, cluster: ClusterId) -> Result<KeySettings, Problem> {
         let permit = self.authorize_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
         Ok(self.console.keys.key_settings(&permit).await?)
     }
@@ -146,7 +147,7 @@ impl Calls for RequestContext {
     async fn set_key_settings(
         &self,
         cluster: ClusterId,
-        settings: keys::KeySettings,
+        settings: KeySettings,
         version: EditVersion,
     ) -> Result<(), Problem> {
         let _lock = self.begin_edit(Object::KeySettings(cluster.clone()), &version).await?;
@@ -155,17 +156,12 @@ impl Calls for RequestContext {
         Ok(())
     }
 
-    async fn key_rules(&self, user: UserId) -> Result<Vec<keys::KeyRule>, Problem> {
+    async fn key_rules(&self, user: UserId) -> Result<Vec<KeyRule>, Problem> {
         let permit = self.authorize::<act::ManageKeys>().await?;
         Ok(self.console.keys.key_rules(&permit, &user).await?)
     }
 
-    async fn set_key_rules(
-        &self,
-        user: UserId,
-        rules: Vec<keys::KeyRule>,
-        version: EditVersion,
-    ) -> Result<(), Problem> {
+    async fn set_key_rules(&self, user: UserId, rules: Vec<KeyRule>, version: EditVersion) -> Result<(), Problem> {
         let _lock = self.begin_edit(Object::KeyRules(user.clone()), &version).await?;
         let permit = self.authorize::<act::ManageKeys>().await?;
         self.console.keys.set_key_rules(&permit, &user, &rules).await?;

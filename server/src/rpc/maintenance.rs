@@ -9,7 +9,7 @@ use quorate_domain::clusters::consistency::ConsistencyReport;
 use quorate_domain::edits::EditVersion;
 use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
-use quorate_domain::unattended::space::AutoReclaim;
+use quorate_domain::unattended::AutoReclaim;
 use quorate_domain::{ClusterId, Problem, Scope};
 
 #[async_trait]

@@ -5,7 +5,7 @@ use crate::edits::Object;
 use async_trait::async_trait;
 use quorate_app::rpc::readiness::Calls;
 use quorate_core::act;
-use quorate_domain::clusters::readiness::{Readiness, StepCode};
+use quorate_domain::monitoring::readiness::{Readiness, StepCode};
 use quorate_domain::{ClusterId, Problem, ProblemKind, Scope, VaultId};
 
 #[async_trait]

@@ -10,8 +10,8 @@ use axum::{Extension, Json};
 use http::header;
 use quorate_core::permit::act;
 use quorate_core::{Actor, Console, CoreError};
-use quorate_domain::report::Report;
 use quorate_domain::{ClusterId, Scope};
+use quorate_rules::report::Report;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -2,7 +2,8 @@
 
 use crate::support::{Api, App, until};
 use quorate_core::clock::{Clock, SystemClock, TestClock};
-use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::auth::key_rules::KeyRule;
+use quorate_domain::keys::Key;
 use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment};
 use quorate_etcd::RawCredentials;
 use quorate_testkit::app::text;

@@ -6,10 +6,11 @@
 
 use crate::rpc_access::Samples;
 use crate::support::{Api, App, read_stream};
-use quorate_domain::audit::{AuditOutcome, Content};
+use quorate_domain::audit::AuditOutcome;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{ClusterId, Role};
 use quorate_etcd::{GuardedTxn, PutLease, RangeEnd, Write};
+use quorate_rules::audit::Content;
 use quorate_store::NewAuditEntry;
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::http::http_client;

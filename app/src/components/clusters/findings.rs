@@ -14,13 +14,11 @@ use crate::navigate::Navigator;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::monitoring::diagnosis::HostCommand;
-use quorate_domain::monitoring::findings::{
-    Detail, Finding, FindingCode, FindingStatus, FleetFindings, Input, Severity,
-};
+use quorate_domain::monitoring::findings::{Detail, Finding, FindingCode, FindingStatus, FleetFindings, Input};
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
-use quorate_domain::{Action, ClusterId};
+use quorate_domain::{Action, ClusterId, Severity};
 use std::convert::identity;
 
 /// Returns a signal that starts at `initial` and is reloaded whenever findings change.

@@ -3,10 +3,9 @@
 use crate::components::display::{Cell, Column, Row, Tone};
 use crate::live::{LiveStore, StreamState, stale_since};
 use crate::{format, routes, sorting};
-use quorate_domain::Timestamp;
 use quorate_domain::clusters::fleet::MaintenancePhase;
 use quorate_domain::clusters::{ClusterView, HealthLevel, HealthReason};
-use quorate_domain::monitoring::findings::Severity;
+use quorate_domain::{Severity, Timestamp};
 
 pub(crate) const COLUMNS: [Column; 9] = [
     Column::text("Name"),

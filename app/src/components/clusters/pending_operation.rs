@@ -12,11 +12,10 @@ use crate::live::LiveStore;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::clusters::banner::PendingOperation;
 use quorate_domain::clusters::{ClusterView, Reachability};
-use quorate_domain::monitoring::findings::Severity;
+use quorate_domain::monitoring::banner::PendingOperation;
 use quorate_domain::operations::{OperationAction, OperationKind, OperationState, OperationSummary};
-use quorate_domain::{OperationId, Timestamp};
+use quorate_domain::{OperationId, Severity, Timestamp};
 
 pub(crate) const OLD_QUORUM_ADVICE: &str =
     "The excluded members accept writes again. Roll back the recovery to keep all data.";

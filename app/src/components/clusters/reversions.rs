@@ -7,7 +7,7 @@ use crate::live::LiveStore;
 use crate::session::Session;
 use crate::{kinds, rpc};
 use leptos::prelude::*;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::monitoring::findings::Reversion;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::plural::join_with_and;

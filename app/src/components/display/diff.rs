@@ -5,7 +5,7 @@ mod inline;
 use crate::data::BoxedView;
 use crate::format;
 use leptos::prelude::*;
-use quorate_domain::operations::plan::{DiffChange, DiffLine};
+use quorate_domain::diff::{DiffChange, DiffLine};
 
 /// Summarizes the added and removed lines, for example `+12 −3` or `no change`.
 pub(crate) fn summary(lines: &[DiffLine]) -> String {

@@ -13,8 +13,9 @@ use crate::pages::hosts::{host_state, live_hosts};
 use leptos::prelude::*;
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::fleet::{Filter, host_matches, host_problem_names};
+use quorate_domain::clusters::fleet::Filter;
 use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::operations::bulk_hosts::{host_matches, host_problem_names};
 use quorate_domain::operations::install::InstallMember;
 
 /// The filter field appears when there are at least this many hosts.

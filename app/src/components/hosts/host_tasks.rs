@@ -14,7 +14,7 @@ use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::Action;
-use quorate_domain::hosts::task::HostTask;
+use quorate_domain::operations::host_task::HostTask;
 
 fn task_title(task: &HostTask) -> String {
     if task.fences_member {

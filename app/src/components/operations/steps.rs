@@ -10,7 +10,7 @@ pub(crate) use list::step_list;
 use crate::components::display::Tone;
 use leptos::prelude::*;
 use quorate_domain::auth::access;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::plan::Confirmation;
 use quorate_domain::operations::{
     LogEntry, LogKind, OperationAction, OperationDetail, OutputLine, Progress, StepProgress, StepState,

@@ -21,7 +21,7 @@ use crate::{format, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, ClusterId};
 
 /// Renders the content below the cluster header.

@@ -27,8 +27,8 @@ use leptos::prelude::*;
 use presentation::{row, status_messages, storage_warning};
 use quorate_domain::backups::console_backup::{ConsoleBackups, NewConsoleSchedule};
 use quorate_domain::backups::snapshots::{SnapshotState, Vault};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::edits::EditVersion;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, Problem};
 
 const COLUMNS: [Column; 6] = [

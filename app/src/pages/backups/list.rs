@@ -13,7 +13,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, ClusterId, SnapshotId};
 
 const SINGLE_CLUSTER_COLUMNS: [Column; 9] = [

@@ -19,8 +19,8 @@ use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotState, Vault};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::keys::Key;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, SnapshotId};
 
 #[component]

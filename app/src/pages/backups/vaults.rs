@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{SnapshotState, StorageScan, Vault, VaultLocation};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, VaultId};
 use std::convert::identity;
 use std::time::Duration;

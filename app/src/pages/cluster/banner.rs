@@ -1,4 +1,4 @@
-//! The banner on every tab of a cluster. `domain::clusters::banner` decides its content, and the stylesheet makes the
+//! The banner on every tab of a cluster. `domain::monitoring::banner` decides its content, and the stylesheet makes the
 //! page's other primary buttons plain while the banner has one.
 
 use super::findings::{Findings, render_key};
@@ -11,7 +11,7 @@ use crate::format;
 use crate::live::ClusterSignal;
 use leptos::prelude::*;
 use quorate_domain::clusters::HealthLevel;
-use quorate_domain::clusters::banner::{Banner, BannerRow, PendingOperation};
+use quorate_domain::monitoring::banner::{Banner, BannerRow, PendingOperation};
 use quorate_domain::monitoring::findings::has_old_quorum_returned;
 
 /// The unfinished operation of the page's cluster, as page context.

@@ -5,9 +5,9 @@ use crate::live::{ClusterSignal, LiveStore};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::clusters::{Capability, capability_checks};
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::capabilities::{Capability, capability_checks};
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// The capabilities of the page's cluster.

@@ -17,11 +17,11 @@ use crate::data::{BoxedView, memo};
 use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::clusters::readiness::StepCode;
-use quorate_domain::hosts::task::HostTask;
-use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Input, Severity};
+use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Input};
+use quorate_domain::monitoring::readiness::StepCode;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::{Action, ClusterId, manual};
+use quorate_domain::operations::host_task::HostTask;
+use quorate_domain::{Action, ClusterId, Severity, manual};
 
 /// The findings of the page's cluster, and the context that their buttons need.
 #[derive(Clone, Copy)]

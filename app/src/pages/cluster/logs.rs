@@ -13,7 +13,7 @@ use crate::{format, kinds, routes};
 use leptos::prelude::*;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, HostId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};

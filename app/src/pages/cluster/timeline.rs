@@ -15,7 +15,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterEvent;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 
 /// The number of entries on one page. `rpc::clusters::cluster_events` returns as many events.
 pub(super) const PAGE_SIZE: u32 = 50;

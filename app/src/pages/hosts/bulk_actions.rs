@@ -16,8 +16,8 @@ use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
+use quorate_domain::operations::bulk_hosts::{BulkCheckProgress, HostSelection};
 use quorate_domain::{Action, HostId};
 
 /// Formats the progress, such as `34 of 100 hosts checked, 2 failed`.

@@ -10,8 +10,9 @@ use crate::data::{BoxedView, memo};
 use crate::navigate::Navigator;
 use crate::{format, routes};
 use leptos::prelude::*;
-use quorate_domain::clusters::fleet::{Filter, host_matches, label_key};
+use quorate_domain::clusters::fleet::Filter;
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::bulk_hosts::{host_matches, label_key};
 
 /// The filter and grouping of the host list.
 #[derive(Clone, Copy)]

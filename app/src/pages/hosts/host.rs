@@ -25,9 +25,9 @@ use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::packages::Packages;
 use quorate_domain::hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust};
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, ClusterId, HostId, SshKeyId};
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@ use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, HostId};
 use std::time::Duration;
 

@@ -4,8 +4,8 @@
 use crate::components::display::{Cell, Column, Row, Tone};
 use crate::{format, routes};
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::fleet::host_problem_names;
 use quorate_domain::hosts::{Contact, HostSummary, Trust};
+use quorate_domain::operations::bulk_hosts::host_problem_names;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 pub(super) const COLUMNS: [Column; 7] = [

@@ -5,7 +5,8 @@
 
 use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::keys::{Key, is_key_action};
+use quorate_domain::auth::key_rules::is_key_action;
+use quorate_domain::keys::Key;
 use quorate_domain::{Action, ClusterId, Problem, Rights, Role, Scope};
 
 /// The maximum number of prefixes listed in a denial message.
@@ -129,7 +130,7 @@ fn key_rule_message(action: Action, prefixes: &[Key]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::KeyRule;
+    use quorate_domain::auth::key_rules::KeyRule;
 
     fn scoped_rights(role: Role, prefixes: &[&str]) -> ScopedRights {
         let rule =

@@ -6,8 +6,8 @@ use crate::components::layout::{Dialog, Toasts, dialog_open_signal};
 use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
+use quorate_domain::Severity;
 use quorate_domain::edits::Editable;
-use quorate_domain::monitoring::findings::Severity;
 use quorate_domain::notifications::{Channel, ChannelKind, ChannelRequest};
 
 /// The channel being edited, or `None` for a new channel.

@@ -14,7 +14,7 @@ use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
 
 const COLUMNS: [Column; 6] = [

@@ -105,7 +105,8 @@ pub(crate) fn token_label(token: &str, owner: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::{Key, KeyRule};
+    use quorate_domain::auth::key_rules::KeyRule;
+    use quorate_domain::keys::Key;
     use quorate_domain::{ClusterId, RoleAssignment};
 
     #[test]

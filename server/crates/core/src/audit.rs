@@ -30,7 +30,7 @@ const MAX_FIELD_CHARS: usize = 400;
 pub(crate) const CONSOLE_ACTOR: &str = "console";
 
 /// An audit record that has not been written yet. Readers with key rules or hidden clusters see it only as far as
-/// [`quorate_domain::audit::Content`] declares its action.
+/// [`quorate_rules::audit::Content`] declares its action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditDraft {
     actor: String,

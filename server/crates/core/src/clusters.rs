@@ -21,11 +21,11 @@ use crate::hosts::Hosts;
 use crate::live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource};
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::fleet::ClusterNotes;
-use quorate_domain::clusters::listeners::{is_reachable_only_locally, resolve_listener_url};
 use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, ConnectionMode, Layout, client_url};
 use quorate_domain::operations::OutputLine;
 use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_etcd::{Access, MemberEndpoint};
+use quorate_rules::monitoring::listeners::{is_reachable_only_locally, resolve_listener_url};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::error::CoreError;
 use crate::live::ClusterMonitor;
 use crate::random;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_store::Store;
 use std::sync::{Arc, OnceLock};

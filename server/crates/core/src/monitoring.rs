@@ -38,9 +38,10 @@ use quorate_domain::backups::snapshots::{BackupHealth, Snapshot};
 use quorate_domain::etcd::restored_auth::AuthState;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{
-    Alert, AlertState, ConsoleDisk, FindingCode, FindingSettings, FindingStatus, FleetFindings, Protection, Silence,
+    Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings, Silence,
 };
 use quorate_domain::{Action, ClusterId, Problem, Rights};
+use quorate_rules::monitoring::findings::{ConsoleDisk, Protection};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -42,8 +42,8 @@ use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::live::SerializedMessage;
 use crate::permit::{ActionMarker, Permit, RunPermit, act, scope_of};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::keys::PlanDifferences;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::plan::{OperationClass, PlanRequest, PlanView};
 use quorate_domain::operations::{
     OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,

@@ -6,11 +6,12 @@
 
 use crate::actor::{Actor, AuthMethod};
 use crate::error::CoreError;
-pub(crate) use quorate_domain::audit::denial_audit_action;
 use quorate_domain::auth::access::allows;
-use quorate_domain::keys::{self, Key};
+use quorate_domain::auth::key_rules::is_key_action;
+use quorate_domain::keys::Key;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Role, Scope, TokenScope};
+pub(crate) use quorate_rules::audit::denial_audit_action;
 use std::marker::PhantomData;
 
 /// The maximum number of prefixes that a denial message lists.
@@ -253,7 +254,7 @@ pub(crate) fn account_management_denial(actor: &Actor) -> Option<String> {
 /// requested key is not included.
 fn key_rule_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     let (Scope::Cluster(cluster) | Scope::Keys(cluster, _)) = scope else { return None };
-    if !keys::is_key_action(action) || !actor.rights.can_see(cluster) || !actor.rights.has_key_rules_in(cluster) {
+    if !is_key_action(action) || !actor.rights.can_see(cluster) || !actor.rights.has_key_rules_in(cluster) {
         return None;
     }
     let verb = match action {

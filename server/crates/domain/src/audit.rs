@@ -1,10 +1,6 @@
 //! Audit log entries, filters and integrity check results. An entry never contains a secret or a key's value.
 //! `core::audit` writes the entries, and `store::audit::chain` computes the hash chain.
 
-mod content;
-
-pub use content::{Content, denial_audit_action};
-
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 

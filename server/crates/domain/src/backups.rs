@@ -1,9 +1,6 @@
 //! Cluster snapshots and console backups.
 
-pub mod before_loss;
 pub mod console_backup;
 pub mod continuous;
 pub mod good_data;
-pub mod protection;
-pub mod restore_history;
 pub mod snapshots;

@@ -3,45 +3,34 @@
 
 mod alarm;
 pub mod applications;
-pub mod at_work;
-pub mod banner;
-pub mod baseline;
-mod capabilities;
 mod client_url;
 pub mod config;
 pub mod connect;
 pub mod consistency;
 pub mod delta;
-pub mod discovery;
-pub mod expected;
 pub mod fleet;
-pub mod hash_cost;
 mod health;
 pub mod journal;
 mod layout;
 pub mod links;
-pub mod listeners;
-pub mod live;
 pub mod patroni;
 pub mod quorum;
-pub mod readiness;
 pub mod removal;
 pub mod space;
 pub mod verdict;
-pub mod zones;
 
 pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
-pub use capabilities::{Capability, capabilities, capability, capability_checks};
 pub use client_url::{client_url, is_local_url, is_shared_url};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{ClientRoute, Container, DEFAULT_UNIT, Layout, Manager};
 
-use crate::clusters::fleet::ClusterNotes;
-use crate::clusters::quorum::{MemberState, Roster, Tolerance};
+use crate::Severity;
 use crate::etcd::version::Version;
 use crate::ids::{ClusterId, HostId, MemberId, OperationId, SecretId};
 use crate::json_u64::JsonU64;
 use crate::time::Timestamp;
+use fleet::ClusterNotes;
+use quorum::{MemberState, Roster, Tolerance};
 use serde::{Deserialize, Serialize};
 
 /// The URL scheme of a cluster's client and peer URLs.
@@ -272,7 +261,7 @@ pub struct ClusterView {
     pub hazards: Vec<String>,
     /// The worst loss of data, fault tolerance or a volume that is neither repaired nor accepted; omitted if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub loss: Option<expected::LossSummary>,
+    pub loss: Option<LossSummary>,
     /// Current poll interval in milliseconds.
     pub tick_millis: u32,
     /// Labels, maintenance window and approval settings.
@@ -456,4 +445,14 @@ impl ClusterMemberRecord {
     pub fn fixed_client_url(&self) -> Option<String> {
         self.layout.route.map(|_| self.client_url.clone())
     }
+}
+
+/// The worst loss of a cluster that is neither repaired nor accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct LossSummary {
+    /// The severity of the loss's finding.
+    pub severity: Severity,
+    /// The title of the loss's finding.
+    pub title: String,
 }

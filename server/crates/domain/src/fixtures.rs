@@ -1,20 +1,21 @@
 //! Base values for tests in all crates. A test overrides the fields it depends on with struct update syntax.
 
-use crate::backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation};
-use crate::clusters::at_work::AtWork;
+use crate::backups::snapshots::{
+    Drill, FolderCounter, FolderCounts, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation,
+};
 use crate::clusters::fleet::ClusterNotes;
 use crate::clusters::quorum::Tolerance;
 use crate::clusters::{
     ClusterRecord, ClusterView, ConnectionMode, MemberRole, MemberStatus, MemberView, Reachability, Scheme,
 };
 use crate::etcd::version::{Arch, Version};
-use crate::hosts::task::HostTask;
 use crate::hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust};
 use crate::ids::{
     ApprovalId, ClusterId, DrillId, HostId, HostTaskId, MemberId, OperationId, SnapshotId, UserId, VaultId,
 };
 use crate::json_u64::JsonU64;
 use crate::operations::approval::{ApprovalRequest, ApprovalState};
+use crate::operations::host_task::HostTask;
 use crate::operations::plan::OperationClass;
 use crate::operations::{OperationState, OperationSummary};
 use crate::time::Timestamp;
@@ -239,11 +240,6 @@ pub fn operation() -> OperationSummary {
     }
 }
 
-/// The work of `operation`, and of the view's maintenance window.
-pub fn at_work<'a>(view: &'a ClusterView, operation: Option<&'a OperationSummary>) -> AtWork<'a> {
-    AtWork { operation, ..AtWork::new(&view.id, &view.notes, &[], view.taken_at) }
-}
-
 /// An open request for a rolling restart.
 pub fn approval_request() -> ApprovalRequest {
     ApprovalRequest {
@@ -307,4 +303,14 @@ pub fn vault() -> Vault {
         at: Timestamp(1),
         problem: String::new(),
     }
+}
+
+/// Counts a keyspace that has so many keys under each prefix.
+pub fn folder_counts(prefixes: &[(impl AsRef<str>, u64)]) -> FolderCounts {
+    let keys = prefixes.iter().flat_map(|(prefix, keys)| (0..*keys).map(move |n| format!("{}{n}", prefix.as_ref())));
+    let mut counter = FolderCounter::default();
+    for key in keys.collect::<std::collections::BTreeSet<_>>() {
+        counter.add(key.as_bytes());
+    }
+    counter.finish()
 }

@@ -2,25 +2,18 @@
 //! No type here can contain a password.
 
 pub mod ca;
-pub mod firewall;
-pub mod history;
-pub mod jump;
 pub mod list;
-pub mod mounts;
 pub mod packages;
-pub mod preflight;
 pub mod ssh_key;
-pub mod task;
 
 use crate::etcd::conf::{
     FENCE_DROP_IN, LOCAL_UNIT_PATH, MOUNTS_DROP_IN, OLD_DISK_DROP_IN, OVERRIDE_DROP_IN, UNIT, UNIT_PATH,
 };
 use crate::etcd::version::{Arch, Version};
-use crate::hosts::packages::Packages;
 use crate::ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId};
 use crate::json_u64::JsonU64;
-use crate::operations::plan::Check;
 use crate::time::Timestamp;
+use packages::Packages;
 use serde::{Deserialize, Serialize};
 
 /// The data directory that is checked on a host unless an installation specifies another.
@@ -211,11 +204,6 @@ impl HostSummary {
     /// Returns the SSH target as `user@address:port`.
     pub fn target(&self) -> String {
         format!("{}@{}:{}", self.user, crate::names::url_host(&self.address), self.port)
-    }
-
-    /// Evaluates the host's last facts; empty if none have been collected.
-    pub fn checks(&self) -> Vec<Check> {
-        self.facts.as_ref().map_or_else(Vec::new, |facts| preflight::host_checks(self, facts))
     }
 }
 

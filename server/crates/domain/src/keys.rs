@@ -10,10 +10,6 @@ mod format;
 mod history;
 mod key;
 mod line_ending;
-mod private;
-mod provenance;
-mod rules;
-mod share;
 mod usage;
 mod value;
 
@@ -25,10 +21,6 @@ pub use format::*;
 pub use history::*;
 pub use key::{BadEscape, Key, MAX_KEY_BYTES, is_invisible, show_outer_spaces};
 pub use line_ending::LineEnding;
-pub use private::{KEY_RULES_NOTICE, NOTICE_HEADER, NamesKeys, Private};
-pub use provenance::{OwnWrite, RevisionClock, WritePeriod, change_origin};
-pub use rules::*;
-pub use share::needs_cluster_name;
 pub use usage::{KeyUsage, PrefixUsage};
 pub use value::*;
 

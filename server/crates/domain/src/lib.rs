@@ -1,7 +1,8 @@
 //! The types and rules that all of Quorate shares: IDs, roles, health, quorum, plans, operations, and the wire types of
 //! `/rpc`, `/events` and `/api`.
 //!
-//! The crate is pure and compiles to WebAssembly. It has no I/O, clock or randomness.
+//! The crate is pure and compiles to WebAssembly. It has no I/O, clock or randomness. Rules that only the server uses
+//! belong in `quorate_rules`.
 
 pub mod audit;
 pub mod auth;
@@ -9,6 +10,7 @@ pub mod backups;
 pub mod checklist;
 pub mod clusters;
 pub mod cron;
+pub mod diff;
 pub mod edits;
 pub mod etcd;
 #[cfg(any(test, feature = "fixtures"))]
@@ -17,6 +19,7 @@ pub mod hosts;
 pub mod ids;
 pub mod json_u64;
 pub mod keys;
+pub mod live;
 pub mod manual;
 pub mod monitoring;
 pub mod names;
@@ -28,7 +31,10 @@ pub mod problem;
 pub mod reading;
 pub mod redaction;
 pub mod report;
+pub mod severity;
 pub mod shell;
+#[cfg(test)]
+mod tests;
 pub mod time;
 pub mod unattended;
 
@@ -38,4 +44,5 @@ pub use ids::{
     MemberId, OperationId, ScheduleId, SecretId, SessionId, SnapshotId, SshKeyId, TokenId, UserId, VaultId,
 };
 pub use problem::{Problem, ProblemKind};
+pub use severity::Severity;
 pub use time::Timestamp;

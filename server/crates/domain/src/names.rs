@@ -173,9 +173,47 @@ pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
+/// The maximum number of labels per cluster or host.
+const MAX_LABELS: usize = 20;
+
+/// Maximum length of a label's key, and of its value.
+const MAX_LABEL_PART_CHARS: usize = 63;
+
+/// Validates, trims and sorts labels.
+pub fn normalize_labels(input: &[String]) -> Result<Vec<String>, String> {
+    let input = input.iter().map(|label| label.trim()).filter(|label| !label.is_empty());
+    if input.clone().count() > MAX_LABELS {
+        return Err(format!("Use at most {MAX_LABELS} labels"));
+    }
+
+    let mut labels: Vec<(&str, &str)> = Vec::new();
+    for label in input {
+        let (key, value) =
+            label.split_once('=').ok_or_else(|| format!("Invalid label “{label}”; use key=value, such as env=prod"))?;
+        if !is_valid_label_part(key) || !is_valid_label_part(value) {
+            return Err(format!(
+                "Invalid label “{label}”: the key and the value must each have 1 to {MAX_LABEL_PART_CHARS} letters, digits \
+                 or . _ - / and no spaces"
+            ));
+        }
+        if labels.iter().any(|(known, _)| *known == key) {
+            return Err(format!("Duplicate label key {key}; each key can have only one value"));
+        }
+        labels.push((key, value));
+    }
+    labels.sort_unstable();
+    Ok(labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect())
+}
+
+fn is_valid_label_part(text: &str) -> bool {
+    let allowed = |c: char| c.is_alphanumeric() || "._-/".contains(c);
+    (1..=MAX_LABEL_PART_CHARS).contains(&text.chars().count()) && text.chars().all(allowed)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
     #[test]
     fn next_in_sequence_suggests_the_next_unused_numbered_name() {
@@ -192,7 +230,6 @@ mod tests {
             assert_eq!(next_in_sequence(&list(names), &list(reserved)).as_deref(), next, "{names}");
         }
     }
-    use proptest::prelude::*;
 
     #[test]
     fn rejects_names_with_unsafe_characters() {
@@ -281,5 +318,27 @@ mod tests {
         assert_eq!(split_url("http://10.0.0.1:2379"), Ok(("10.0.0.1".into(), 2379)));
         assert_eq!(split_url("http://[fd00::1]:2379"), Ok(("fd00::1".into(), 2379)));
         assert!(split_url("nonsense").is_err());
+    }
+
+    fn normalize(labels: &[&str]) -> Result<Vec<String>, String> {
+        normalize_labels(&labels.iter().map(|&label| label.to_owned()).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn labels_are_sorted_and_keys_are_unique() {
+        assert_eq!(normalize(&[" team=db ", "", "env=prod"]).expect("labels"), ["env=prod", "team=db"]);
+        assert!(normalize(&["env=prod", "env=test"]).expect_err("duplicate key").contains("Duplicate label key env"));
+    }
+
+    #[test]
+    fn rejects_invalid_labels() {
+        assert!(normalize(&["prod"]).expect_err("no value").contains("key=value"));
+        for invalid in ["=x", "env=", "a b=c", "a=b c", "a=b=c", "env=\u{7}"] {
+            assert!(normalize(&[invalid]).is_err(), "{invalid}");
+        }
+        let long = format!("k={}", "x".repeat(64));
+        assert!(normalize(&[&long]).is_err());
+        let many: Vec<String> = (0..21).map(|n| format!("k{n}=v")).collect();
+        assert!(normalize_labels(&many).expect_err("too many labels").contains("at most 20"));
     }
 }

@@ -1,8 +1,8 @@
 //! Notification channels: where alerts are sent, and which alerts each channel receives.
 
-use crate::Timestamp;
 use crate::ids::ChannelId;
-use crate::monitoring::findings::{Alert, Severity};
+use crate::monitoring::findings::Alert;
+use crate::{Severity, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -4,34 +4,40 @@
 pub mod acceptance;
 pub mod adopt;
 pub mod approval;
+pub mod bulk_hosts;
+pub mod capabilities;
 mod claims;
 pub mod cleanup;
 pub mod clients;
 pub mod defrag_schedule;
+pub mod host_history;
 pub mod host_maintenance;
+pub mod host_task;
 pub mod install;
 pub(crate) mod kind;
 pub mod membership;
 pub mod moves;
-pub mod outcome;
 pub mod plan;
-pub mod planned_events;
 pub mod planning;
+pub mod preflight;
 mod progress;
+pub mod restore;
 pub mod revert;
 mod step_progress;
 pub mod tls;
 pub mod upgrade;
 
 pub use claims::{ClaimHolder, Takeover};
-pub use kind::properties::{Disruption, KindProperties, Outage, Outcome, Replaces};
-pub use kind::{OperationKind, OperationParams, ReferencedResources};
+pub use kind::{
+    Access, Changes, Disruption, KindProperties, OperationKind, OperationParams, Outage, Outcome, ReferencedResources,
+    Replaces,
+};
 pub use progress::{Progress, available_actions};
 pub use step_progress::{StepProgress, format_thousands};
 
 use crate::ids::{ApprovalId, ClusterId, OperationId};
-use crate::operations::plan::{OperationClass, PlanView};
 use crate::time::Timestamp;
+use plan::{OperationClass, PlanView};
 use serde::{Deserialize, Serialize};
 
 /// The state of an operation.

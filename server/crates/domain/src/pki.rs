@@ -2,12 +2,12 @@
 //! private keys.
 
 use crate::Timestamp;
+use crate::time::DAY_MILLIS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A certificate is reported as expiring this many days before it expires.
 pub const EXPIRY_WARNING_DAYS: i64 = 30;
-const DAY_MILLIS: i64 = 86_400_000;
 
 /// One of the two CAs that a cluster can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

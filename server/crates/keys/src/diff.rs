@@ -3,8 +3,8 @@
 
 use crate::forms::{PREVIEW_BYTES, decompress, hex, hex_prefix, json, plain_text, truncate_text};
 use crate::kubernetes;
+use quorate_domain::diff::{DiffChange, DiffLine};
 use quorate_domain::keys::{ValueDiff, YamlDiff};
-use quorate_domain::operations::plan::{DiffChange, DiffLine};
 use sha2::{Digest, Sha256};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;

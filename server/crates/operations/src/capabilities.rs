@@ -1,13 +1,13 @@
-//! Applies `domain::cluster::capability` to plans and recovery options.
+//! Applies `domain::operations::capabilities` to plans and recovery options.
 
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::plan::Plan;
 use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::SurvivorSummary;
-use quorate_domain::clusters::{Capability, capability};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::capabilities::{Capability, capability};
 use quorate_domain::operations::plan::{Check, Verdict};
 
 impl Planner {

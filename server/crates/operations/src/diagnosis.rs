@@ -1,4 +1,4 @@
-//! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes no member.
+//! Inspects the hosts of a cluster's members, and applies the rules of `rules::monitoring::diagnosis`. Changes no member.
 
 mod boot;
 mod claims;
@@ -21,19 +21,20 @@ use crate::inspection::service::{self, quotable};
 use crate::inspection::{Inspection, Part};
 use futures::future::join_all;
 use quorate_domain::MemberId;
-use quorate_domain::clusters::listeners::{has_plain_listener, metrics_listener};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
 use quorate_domain::etcd::settings::default_compaction_mode;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::monitoring::changes::Reading;
-use quorate_domain::monitoring::diagnosis::{
-    Cause, CauseKind, Data, Diagnosis, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning, pending_settings,
-};
-use quorate_domain::monitoring::findings::Protection;
+use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::EtcdError;
 use quorate_remote::{Host, RemoteError};
+use quorate_rules::monitoring::changes::Reading;
+use quorate_rules::monitoring::diagnosis::{
+    Cause, Data, Diagnosis, MemberDiagnosis, MemberInput, MemberInspection, Remedy, Tuning, pending_settings,
+};
+use quorate_rules::monitoring::findings::Protection;
+use quorate_rules::monitoring::listeners::{has_plain_listener, metrics_listener};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Compares the configuration of each inspected member with the expected one. `domain::config`
+//! Compares the configuration of each inspected member with the expected one. `rules::clusters::config`
 //! defines the expected values, and `repair_drift` repairs them.
 
 use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
@@ -12,11 +12,13 @@ use crate::steps::accounts;
 use crate::steps::files::Ownership;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::config::{
-    self, ConfiguredSetting, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, PendingSettings,
-    Settings,
+    ConfiguredSetting, Drift, MemberConfig as MemberReport, ObservedFile, PendingSettings,
 };
+use quorate_domain::etcd::settings::Settings;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::redaction::{redact_file, redact_setting};
+use quorate_rules::clusters::config;
+use quorate_rules::clusters::config::ExpectedIdentity;
 use std::collections::BTreeMap;
 
 pub(crate) struct DriftInspection {

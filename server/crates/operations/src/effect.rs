@@ -32,13 +32,14 @@ pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;
 pub(crate) use version::{downgrade_etcdctl_args, minor_version};
 
-use quorate_domain::backups::snapshots::{ContentSummary, SourceLog};
+use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::{ClusterId, HostId, SecretId};
+use quorate_rules::backups::snapshots::SourceLog;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ mod stored;
 use crate::config::ConfigFile;
 use crate::steps::files::Ownership;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::config::Settings;
+use quorate_domain::etcd::settings::Settings;
 use quorate_domain::etcd::version::Version;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

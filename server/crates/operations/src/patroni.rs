@@ -13,10 +13,12 @@ use crate::plan::{Plan, Warning};
 use futures::FutureExt;
 use futures::future::select_ok;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::patroni::{self, PatroniCluster, PatroniNode, PatroniScope, WriteOutage, outage_check};
+use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniScope};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView, Scheme};
 use quorate_domain::operations::acceptance::{NO_GATEWAY, PATRONI_OUTAGE};
 use quorate_domain::operations::{OperationKind, OperationParams, Outage};
+use quorate_rules::clusters::patroni;
+use quorate_rules::clusters::patroni::{WriteOutage, outage_check};
 use std::time::Duration;
 use tokio::time::timeout;
 

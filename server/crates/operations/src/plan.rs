@@ -14,10 +14,10 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, PkiW
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::acceptance::Acceptance;
-use quorate_domain::operations::outcome::MemberBefore;
 use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
 use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{ClusterId, HostId};
+use quorate_rules::operations::outcome::MemberBefore;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -24,16 +24,17 @@ use crate::context::Planner;
 use crate::effect::{AuthChange, SnapshotRef};
 use crate::error::PlanError;
 use crate::plan::Warning;
-use quorate_domain::backups::restore_history::RestoreHistory;
-use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, V2_DATA_WARNING, calculate_bump};
+use quorate_domain::backups::snapshots::{Snapshot, V2_DATA_WARNING, calculate_bump};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::format_thousands;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_domain::operations::restore::RevisionBump;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, SecretId, SnapshotId};
 use quorate_remote::STAGING_DIR;
+use quorate_rules::backups::restore_history::RestoreHistory;
 
 /// The revision bump when the writes since the snapshot cannot be estimated.
 const FALLBACK_BUMP: JsonU64 = JsonU64(1_000_000_000);

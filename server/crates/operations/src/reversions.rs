@@ -10,11 +10,12 @@ use crate::proven::{Circumstances, FileSet, Histories, History, ProvenSet, rever
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::settings::is_true;
-use quorate_domain::monitoring::changes::Topic;
-use quorate_domain::monitoring::diagnosis::Diagnosis;
-use quorate_domain::monitoring::findings::{Reversion, blames_files};
-use quorate_domain::operations::revert::rule::new_variables;
+use quorate_domain::monitoring::findings::Reversion;
 use quorate_remote::{Command, Host};
+use quorate_rules::monitoring::changes::Topic;
+use quorate_rules::monitoring::diagnosis::Diagnosis;
+use quorate_rules::monitoring::findings::blames_files;
+use quorate_rules::operations::revert::rule::new_variables;
 use std::collections::BTreeMap;
 
 #[quorate_macros::boxed_futures]

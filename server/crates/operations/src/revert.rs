@@ -1,4 +1,4 @@
-//! Applies `domain::operations::revert::rule` to a member's files, without I/O. The plan adds what only the host knows.
+//! Applies `rules::operations::revert::rule` to a member's files, without I/O. The plan adds what only the host knows.
 
 mod access;
 
@@ -12,10 +12,11 @@ use crate::steps::files::Ownership;
 use access::with_known_settings;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
-use quorate_domain::monitoring::diagnosis::{CauseKind, Data};
-use quorate_domain::operations::revert::access::widened_settings;
-use quorate_domain::operations::revert::rule::{CertificateFacts, DataChoice, Listed, SettingFacts};
-use quorate_domain::operations::revert::{Preview, Reason};
+use quorate_domain::monitoring::diagnosis::CauseKind;
+use quorate_rules::monitoring::diagnosis::Data;
+use quorate_rules::operations::revert::access::widened_settings;
+use quorate_rules::operations::revert::rule::{CertificateFacts, DataChoice, Listed, SettingFacts};
+use quorate_rules::operations::revert::{Preview, Reason};
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -7,12 +7,11 @@ pub(crate) use v2::{V2CleanupPlan, plan_v2_cleanup};
 
 use crate::context::Planner;
 use crate::membership::PlanningContext;
-use quorate_domain::clusters::patroni::{
-    PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login_for_lease_renewal,
-};
+use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::acceptance::{AUTH_BYPASS, BROKEN_CLIENTS};
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_rules::clusters::patroni::{describe_nodes, etcd_requires_login_for_lease_renewal};
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

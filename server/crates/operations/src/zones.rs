@@ -3,7 +3,7 @@
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::plan::{Plan, Warning, final_members};
-use quorate_domain::clusters::zones::{critical_among, spread_advice, zone_of};
+use quorate_rules::clusters::zones::{critical_among, spread_advice, zone_of};
 
 impl Planner {
     pub(crate) async fn add_zone_warning(&self, plan: &mut Plan) -> Result<(), PlanError> {

@@ -9,8 +9,9 @@ pub(crate) mod tasks;
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, StoreError, Tx};
-use quorate_domain::hosts::{Contact, Elevation, HostFacts, HostSummary, Trust, jump};
+use quorate_domain::hosts::{Contact, Elevation, HostFacts, HostSummary, Trust};
 use quorate_domain::{ClusterId, HostId, SecretId, SshKeyId, Timestamp};
+use quorate_rules::hosts::jump;
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 

@@ -8,7 +8,7 @@ use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::UserId;
-use quorate_domain::keys::KeyRule;
+use quorate_domain::auth::key_rules::KeyRule;
 
 /// List a user's key rules
 ///

@@ -5,7 +5,7 @@ use super::failure::Failure;
 use super::names;
 use super::print::Format;
 use clap::{Args, ValueEnum};
-use quorate_domain::unattended::space::AutoReclaim;
+use quorate_domain::unattended::AutoReclaim;
 use serde_json::json;
 
 #[derive(Args)]

@@ -6,7 +6,7 @@ use super::failure::Failure;
 use super::print::{self, Format};
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_domain::report::check::{CheckStatus, DailyCheck};
+use quorate_rules::report::check::{CheckStatus, DailyCheck};
 use std::process::ExitCode;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::host::encode;
 use super::print::Format;
 use super::{matching_findings, names, print};
 use clap::{Args, Subcommand};
-use quorate_domain::clusters::expected::Queue;
+use quorate_domain::monitoring::findings::Queue;
 use serde_json::json;
 
 #[derive(Args)]

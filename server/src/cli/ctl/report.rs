@@ -124,8 +124,9 @@ pub(super) fn next_steps(finding: &Finding) -> Vec<String> {
 
 #[test]
 fn findings_have_their_problem_in_the_table_and_five_lines_of_evidence_below_it() {
+    use quorate_domain::Severity;
     use quorate_domain::monitoring::diagnosis::HostCommand;
-    use quorate_domain::monitoring::findings::{Detail, FindingCode, Severity};
+    use quorate_domain::monitoring::findings::{Detail, FindingCode};
 
     let mut finding = Finding::new(FindingCode::MemberDown, Severity::Warning, "db2 is down.").with_subject("db2");
     finding.details = (1..=7).map(|n| Detail { text: format!("line {n}"), ..Detail::default() }).collect();

@@ -4,8 +4,8 @@
 use super::{ClusterFixture, send_json};
 use crate::support::{Api, PASSWORD, read_stream};
 use quorate_domain::auth::tokens::CreateToken;
-use quorate_domain::hosts::history::HostEventKind;
 use quorate_domain::hosts::{EtcdFacts, HostFacts, PortInUse};
+use quorate_domain::operations::host_history::HostEventKind;
 use quorate_domain::{HostId, Role, Timestamp};
 use quorate_store::NewHostEvent;
 use quorate_testkit::app::text;

@@ -21,7 +21,7 @@ use super::cluster::LabCluster;
 use super::writer::BackgroundWriter;
 use super::{LabEnv, TIMEOUT};
 use futures::future::join_all;
-use quorate_domain::monitoring::findings::RuleInput;
+use quorate_rules::monitoring::findings::RuleInput;
 use quorate_testkit::app::{is_active, text};
 use quorate_testkit::etcd::ETCD_3_5;
 use quorate_testkit::http::http_client;

@@ -2,7 +2,7 @@
 
 use super::{BINARY, CHANNELS_PATH, alert, enqueue};
 use quorate_core::clock::{Clock, SystemClock};
-use quorate_domain::monitoring::findings::Severity;
+use quorate_domain::Severity;
 use quorate_testkit::app::{App, text};
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::http::http_client;

@@ -1,6 +1,6 @@
 //! Finds the characters that differ between a removed line and the line that replaces it.
 
-use quorate_domain::operations::plan::{DiffChange, DiffLine};
+use quorate_domain::diff::{DiffChange, DiffLine};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 /// A comparison takes quadratic time, so a longer difference is marked as a whole.

@@ -1,7 +1,7 @@
 //! The dialog for a user's key access rules.
 //!
-//! Saving writes every rule shown, and the rules are reloaded each time the dialog opens. `domain::keys` defines what
-//! rules mean, and `core::keys::rules` decides who may set them.
+//! Saving writes every rule shown, and the rules are reloaded each time the dialog opens. `domain::auth::key_rules`
+//! defines what rules mean, and `core::keys::rules` decides who may set them.
 
 use crate::components::auth::granted_prefix;
 use crate::components::display::ProblemBox;
@@ -11,9 +11,9 @@ use crate::components::{RequestTask, keyed};
 use crate::data::{BoxedView, memo};
 use crate::rpc;
 use leptos::prelude::*;
+use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::auth::users::UserSummary;
 use quorate_domain::edits::EditVersion;
-use quorate_domain::keys::KeyRule;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, ClusterRole, Problem, Role, UserId};
 

@@ -6,9 +6,8 @@ use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, clos
 use crate::data::BoxedView;
 use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::clusters::expected::Queue;
 use quorate_domain::keys::Key;
-use quorate_domain::monitoring::findings::{Finding, FindingCode};
+use quorate_domain::monitoring::findings::{Finding, FindingCode, Queue};
 use quorate_domain::{Action, ClusterId, Problem};
 
 /// The button of a finding about a folder.

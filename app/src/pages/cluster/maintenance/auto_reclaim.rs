@@ -8,7 +8,7 @@ use crate::data::{BoxedView, memo};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
-use quorate_domain::unattended::space::AutoReclaim;
+use quorate_domain::unattended::AutoReclaim;
 
 const TITLE: &str = "Automatic space reclamation";
 

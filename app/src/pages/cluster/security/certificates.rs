@@ -9,11 +9,11 @@ use crate::live::ClusterSignal;
 use crate::pages::cluster::maintenance::start_operation_button;
 use crate::sorting::group_equal;
 use leptos::prelude::*;
-use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterView, Scheme};
-use quorate_domain::monitoring::findings::{Inspection, Severity, certificate_expiry_finding};
+use quorate_domain::monitoring::findings::{Inspection, certificate_expiry_finding};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::pki::{CertificateInfo, CertificateStatus, CertificateUse, Validity};
+use quorate_domain::{Severity, Timestamp};
 
 const DAY_MILLIS: i64 = 86_400_000;
 const COLUMNS: [Column; 6] = [

@@ -10,7 +10,7 @@ use crate::data::BoxedView;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::HostId;
-use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
+use quorate_domain::operations::host_history::{HistoryCursor, HostEvent, HostEventKind};
 
 fn tone(event: &HostEvent) -> Tone {
     use HostEventKind as K;

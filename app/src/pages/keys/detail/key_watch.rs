@@ -14,9 +14,9 @@ use crate::pages::keys::location::Selection;
 use crate::pages::keys::location::folder_of;
 use leptos::prelude::*;
 use quorate_domain::Action;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyChange, KeyWatchEvents};
+use quorate_domain::live::LiveMessage;
 
 /// The maximum number of entries in memory. Older changes are in the key's history.
 const MAX_BUFFERED_ENTRIES: usize = 1000;

@@ -1,6 +1,6 @@
 //! The dialog for a cluster's key settings: masked prefixes, key hashing in the audit log, and undo retention.
 //!
-//! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
+//! Settings that the user does not edit are saved unchanged. `domain::auth::key_rules` defines their meaning.
 
 use crate::components::RequestTask;
 use crate::components::display::ProblemBox;
@@ -11,8 +11,9 @@ use crate::pages::keys::browser::KeyBrowser;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::Problem;
+use quorate_domain::auth::key_rules::{KeySettings, MAX_UNDO_HOURS};
 use quorate_domain::edits::EditVersion;
-use quorate_domain::keys::{Key, KeySettings, MAX_UNDO_HOURS};
+use quorate_domain::keys::Key;
 use quorate_domain::problem::FieldError;
 
 const MASKED_PREFIXES_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \

@@ -18,7 +18,7 @@ use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::ApprovalId;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::approval::{ApprovalDetail, ApprovalRequest, ApprovalState, Decision};
 
 /// Whether the current plan still matches the reviewed plan.

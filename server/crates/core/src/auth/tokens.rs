@@ -13,11 +13,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::auth::tokens::{CreateToken, MAX_CLUSTERS_PER_TOKEN, TokenExpiry, TokenSummary};
 use quorate_domain::auth::users::{UserKind, UserState};
-use quorate_domain::monitoring::findings::UsedToken;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind, Rights, Role, Scope, Timestamp, TokenId, TokenScope, UserId, names,
 };
+use quorate_rules::monitoring::findings::UsedToken;
 use quorate_store::{TokenRow, UserRow};
 use secrecy::SecretString;
 

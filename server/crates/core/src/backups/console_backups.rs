@@ -14,14 +14,14 @@ use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
 use quorate_backup_storage::{ContentKind, Vault as Storage, names};
 use quorate_domain::backups::console_backup::{
-    ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
-    expired_backups,
+    ConsoleBackup, ConsoleBackupHealth, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
 };
 use quorate_domain::backups::snapshots::SnapshotState;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::unattended::Work;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{ConsoleBackupId, Problem, ProblemKind, Timestamp, VaultId};
+use quorate_rules::backups::console_backup::{ConsoleBackupManifest, expired_backups};
+use quorate_rules::unattended::Work;
 use quorate_store::{BackupStamp, DatabaseBackup, StoreError, VaultRow};
 use std::time::Duration;
 

@@ -26,15 +26,18 @@ use crate::permit::{Permit, act};
 pub(crate) use key_log::{KeyLogSearch, RecordedTimeline};
 pub(crate) use listing::{ScanListing, StorageListing};
 use quorate_domain::backups::continuous::{
-    BaseSnapshot, ContinuousBackup, ContinuousBackupSettings, DEFAULT_MAX_LOG_MIB, DEFAULT_RETENTION_HOURS,
-    MAX_RETENTION_HOURS, MinuteActivity, RecorderState, RestoreWindow, counted_base_bytes, windows,
+    ContinuousBackup, ContinuousBackupSettings, DEFAULT_RETENTION_HOURS, MAX_RETENTION_HOURS, MinuteActivity,
+    RestoreWindow,
 };
 use quorate_domain::backups::snapshots::{StoragePurpose, Vault};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
-use quorate_domain::{ClusterId, Problem, SnapshotId, Timestamp, VaultId};
+use quorate_domain::monitoring::findings::{Finding, FindingCode};
+use quorate_domain::{ClusterId, Problem, Severity, SnapshotId, Timestamp, VaultId};
 use quorate_etcd::MemberClient;
+use quorate_rules::backups::continuous::{
+    BaseSnapshot, DEFAULT_MAX_LOG_MIB, RecorderState, counted_base_bytes, windows,
+};
 use quorate_store::{ContinuousBackupRow, Tx};
 use rescan::SharedStorageListing;
 pub(crate) use retention::MAX_CONCURRENT_DELETES;

@@ -15,9 +15,9 @@ use quorate_domain::backups::snapshots::{ContentSummary, Drill, NewDrill, Snapsh
 use quorate_domain::ids::{DrillId, SnapshotId};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
-use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, ClusterVisibility, HostId, Problem};
 use quorate_etcd::{ContentAtRevision, content};
+use quorate_rules::unattended::Work;
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

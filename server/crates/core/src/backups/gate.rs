@@ -1,9 +1,9 @@
-//! Reads the conditions of the gate for unattended work. `domain::unattended` decides which work waits for each.
+//! Reads the conditions of the gate for unattended work. `rules::unattended` decides which work waits for each.
 
 use crate::backups::Backups;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
-use quorate_domain::unattended::{Hold, Work};
+use quorate_rules::unattended::{Hold, Work};
 
 #[quorate_macros::boxed_futures]
 impl Backups {

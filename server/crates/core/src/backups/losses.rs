@@ -5,11 +5,10 @@ use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use futures::{StreamExt, stream};
-use quorate_domain::backups::before_loss::BackupsBeforeLoss;
-use quorate_domain::clusters::expected::{DataLoss, Expected};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::Finding;
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
+use quorate_rules::clusters::expected::{BackupsBeforeLoss, DataLoss, Expected};
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -46,7 +46,7 @@ use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use crate::permit::{ActionMarker, Permit, act};
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{SnapshotFilter, StoreError};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
 //! Keeps each cluster's record of what it should be, and decides when to compare the cluster with it.
-//! `domain::clusters::expected` has the rules. An idle cluster causes no request.
+//! `rules::clusters::expected` has the rules. An idle cluster causes no request.
 
 mod leased;
 mod reader;
@@ -10,14 +10,14 @@ use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::live::intervals_between_checks;
 use crate::permit::{Permit, act};
-use quorate_domain::backups::protection::is_comparable;
+use quorate_domain::auth::private::Private;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::expected::{Expected, Observed, OwnDeletion, has_comparable_data};
-use quorate_domain::clusters::patroni::placement::resembles_host;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniNode};
-use quorate_domain::keys::{Key, Private};
+use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
 use quorate_domain::{ClusterId, HostId, Problem, SnapshotId, Timestamp};
+use quorate_rules::clusters::expected::{Expected, Observed, OwnDeletion, has_comparable_data, is_comparable};
+use quorate_rules::clusters::patroni::placement::resembles_host;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,11 +4,10 @@ use crate::audit::AuditDraft;
 use crate::clusters::Clusters;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::fleet::{
-    ClusterNotes, Filter, SavedFilter, normalize_labels, normalize_managed_by, search_text,
-};
+use quorate_domain::clusters::fleet::{ClusterNotes, Filter, SavedFilter, normalize_managed_by, search_text};
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::monitoring::trend::Trend;
+use quorate_domain::names::normalize_labels;
 use quorate_domain::{ClusterId, HostId, Problem, ProblemKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,9 +6,9 @@ use crate::clusters::Clusters;
 use crate::error::CoreError;
 use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::fleet::{Maintenance, MaintenancePhase, NewMaintenance};
 use quorate_domain::{ClusterId, Problem, ProblemKind, UserId};
+use quorate_rules::clusters::at_work::AtWork;
 use std::time::Duration;
 
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -3,9 +3,9 @@
 use super::Clusters;
 use crate::error::CoreError;
 use crate::live::NewEvent;
-use quorate_domain::operations::planned_events::{RESULT_DELAY_MILLIS, is_planned};
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_operations::Plan;
+use quorate_rules::operations::planned_events::{RESULT_DELAY_MILLIS, is_planned};
 use quorate_store::NewClusterEvent;
 
 impl Clusters {

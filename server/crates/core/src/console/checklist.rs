@@ -5,7 +5,7 @@ use crate::console::Console;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::checklist::Checklist;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 
 #[quorate_macros::boxed_futures]
 impl Console {

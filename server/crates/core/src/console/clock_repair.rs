@@ -7,7 +7,7 @@ use crate::backups::snapshots::{calendar, next_drill, next_run};
 use crate::error::CoreError;
 use quorate_domain::Timestamp;
 use quorate_domain::plural::pluralize;
-use quorate_domain::unattended::clock::{ClockDoubt, ClockRecord, TOLERANCE_MILLIS};
+use quorate_rules::unattended::clock::{ClockDoubt, ClockRecord, TOLERANCE_MILLIS};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;

@@ -10,16 +10,16 @@ use futures::future::join_all;
 use quorate_domain::audit::AuditFilter;
 use quorate_domain::auth::tokens::TokenSummary;
 use quorate_domain::backups::snapshots::{BackupHealth, Drill};
-use quorate_domain::clusters::readiness::Readiness;
 use quorate_domain::clusters::{ClusterView, HealthReason, Scheme};
 use quorate_domain::etcd::version::RELEASE_DATA_DATE;
+use quorate_domain::monitoring::readiness::Readiness;
 use quorate_domain::pki::{CertificateStatus, CertificateUse};
-use quorate_domain::report::check::{CheckInput, DailyCheck};
-use quorate_domain::report::{
+use quorate_domain::{Action, ClusterId, Problem, Scope};
+use quorate_rules::report::check::{CheckInput, DailyCheck};
+use quorate_rules::report::{
     AuditLogHead, ClusterReport, Omission, Report, ReportSection as Section, ReportedBackups, ReportedStorage,
     ReportedUser, ReportedVersion, StepWaiver,
 };
-use quorate_domain::{Action, ClusterId, Problem, Scope};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::sync::Semaphore;

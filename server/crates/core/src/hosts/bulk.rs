@@ -7,9 +7,10 @@ use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::fleet::{HostSelection, normalize_labels, update_labels};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::HostSummary;
+use quorate_domain::live::LiveMessage;
+use quorate_domain::names::normalize_labels;
+use quorate_domain::operations::bulk_hosts::{HostSelection, update_labels};
 use quorate_domain::{HostId, Problem};
 
 #[quorate_macros::boxed_futures]

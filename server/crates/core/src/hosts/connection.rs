@@ -4,9 +4,10 @@
 use crate::error::chain;
 use crate::hosts::Hosts;
 use quorate_domain::HostId;
-use quorate_domain::hosts::{Elevation, HostSummary, Trust, jump};
+use quorate_domain::hosts::{Elevation, HostSummary, Trust};
 use quorate_operations::CallError;
 use quorate_remote::{Host, RemoteError, Target, authority, revoked};
+use quorate_rules::hosts::jump;
 use quorate_store::HostCaRow;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Host history. Events are derived by `domain::host_history` from the host's record before and after a change, and are
+//! Host history. Events are derived by `rules::hosts::history` from the host's record before and after a change, and are
 //! written in the same transaction. Events about hidden clusters are not returned.
 
 use super::describe_route;
@@ -6,8 +6,9 @@ use crate::error::CoreError;
 use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::hosts::history::{HistoryCursor, HostEvent, change_events};
+use quorate_domain::operations::host_history::{HistoryCursor, HostEvent};
 use quorate_domain::{HostId, Problem, Timestamp};
+use quorate_rules::hosts::history::change_events;
 use quorate_store::{NewHostEvent, Tx};
 
 const MAX_EVENTS: u32 = 200;

@@ -5,8 +5,8 @@ use super::history;
 use crate::error::{CoreError, chain};
 use crate::hosts::Hosts;
 use quorate_domain::HostId;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::{Contact, Trust};
+use quorate_domain::live::LiveMessage;
 use quorate_remote::{Command, ContactEvent, Host, HostPool, RemoteError};
 
 #[quorate_macros::boxed_futures]

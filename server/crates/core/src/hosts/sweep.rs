@@ -11,8 +11,8 @@ use crate::error::{CoreError, chain};
 use crate::hosts::Hosts;
 use crate::permit::{Permit, act};
 use quorate_domain::HostId;
-use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
+use quorate_domain::operations::bulk_hosts::{BulkCheckProgress, HostSelection};
 use quorate_domain::plural::pluralize;
 use std::collections::VecDeque;
 

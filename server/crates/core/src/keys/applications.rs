@@ -11,7 +11,6 @@ use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
 use quorate_domain::audit::AuditOutcome;
-use quorate_domain::clusters::applications::download::{Download, DownloadCertificate, TlsFiles};
 use quorate_domain::clusters::applications::{
     Application, ApplicationDownload, ClientKind, NewApplication, NewApplicationCredentials,
 };
@@ -20,6 +19,7 @@ use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::{ClusterId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient};
 use quorate_pki::inspect;
+use quorate_rules::clusters::applications::{Download, DownloadCertificate, TlsFiles};
 use secrecy::{ExposeSecret, SecretString};
 
 /// A download that is complete, but whose password etcd does not know yet.

@@ -15,11 +15,12 @@ use crate::permit::{Permit, act};
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{GrantLease, Key, KeyFile, Lease, LeasePage, needs_cluster_name};
+use quorate_domain::keys::{GrantLease, Key, KeyFile, Lease, LeasePage};
 use quorate_domain::{Action, ClusterId, LeaseId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, LeaseReply, MemberClient};
 use quorate_keys::VisibleKeys;
 use quorate_keys::bulk::count_all_keys;
+use quorate_rules::keys::needs_cluster_name;
 use quorate_store::KeyWriter;
 
 const DEFAULT_PAGE_SIZE: u32 = 100;
@@ -289,7 +290,7 @@ fn lease_view(reply: LeaseReply, visible: &VisibleKeys, max_keys: usize) -> Leas
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::keys::KeyRule;
+    use quorate_domain::auth::key_rules::KeyRule;
     use quorate_domain::{Rights, Role};
 
     #[test]

@@ -6,7 +6,8 @@ use crate::context::OpenedSnapshots;
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
-use quorate_domain::keys::{Key, KeySettings};
+use quorate_domain::auth::key_rules::KeySettings;
+use quorate_domain::keys::Key;
 use quorate_domain::{Action, ClusterId, Problem};
 
 #[quorate_macros::boxed_futures]

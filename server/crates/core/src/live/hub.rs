@@ -9,7 +9,7 @@ use super::serialized_message::SerializedMessage;
 use async_trait::async_trait;
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::OutputLine;
 use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -23,14 +23,14 @@ use super::recorder::EventBatch;
 use super::sampler::Sampler;
 use super::{EndpointResolver, MemberAddress};
 use crate::clock::Clock;
-use quorate_domain::clusters::expected::LossSummary;
 use quorate_domain::clusters::fleet::ClusterNotes;
-use quorate_domain::clusters::verdict::{Assessment, judge_members};
 use quorate_domain::clusters::{
-    ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability, UnitState,
+    ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, LossSummary, MemberRole, MemberView,
+    Reachability, UnitState,
 };
 use quorate_domain::{HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::{MemberList, StatusReply};
+use quorate_rules::clusters::verdict::{Assessment, judge_members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

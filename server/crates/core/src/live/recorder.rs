@@ -4,7 +4,7 @@
 use super::hub::Hub;
 use super::{EventSink, NewEvent};
 use crate::retry_delays::RetryDelays;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{ClusterId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! the cost with many tabs and clusters.
 
 use quorate_domain::clusters::delta;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use std::sync::{Arc, OnceLock, Weak};
 
 pub struct SerializedMessage {

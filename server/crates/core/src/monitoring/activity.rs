@@ -15,10 +15,9 @@ use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::{ClusterView, MemberView};
 use quorate_domain::monitoring::activity::Activity;
-use quorate_domain::monitoring::findings::{
-    ClusterObservation, FindingCode, Investigation, Thresholds, culprit_findings, signals,
-};
+use quorate_domain::monitoring::findings::{FindingCode, Thresholds};
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind};
+use quorate_rules::monitoring::findings::{ClusterObservation, Investigation, culprit_findings, signals};
 use sampler::Sampler;
 use schedule::Schedule;
 use std::collections::{HashMap, HashSet};

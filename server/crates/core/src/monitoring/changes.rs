@@ -2,13 +2,14 @@
 
 use super::Monitoring;
 use crate::error::CoreError;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEventKind, ClusterRecord, ClusterView, MemberView};
-use quorate_domain::monitoring::changes::{Change, Difference, Health, Profile, Reading, Topic};
-use quorate_domain::monitoring::diagnosis::Diagnosis;
-use quorate_domain::monitoring::findings::{Detail, difference_details};
+use quorate_domain::live::LiveMessage;
+use quorate_domain::monitoring::findings::Detail;
 use quorate_domain::operations::OperationKind as Kind;
 use quorate_domain::{OperationId, Timestamp};
+use quorate_rules::monitoring::changes::{Change, Difference, Health, Profile, Reading, Topic};
+use quorate_rules::monitoring::diagnosis::Diagnosis;
+use quorate_rules::monitoring::findings::difference_details;
 use quorate_store::{NewClusterEvent, OperationSpan};
 use std::collections::BTreeMap;
 

@@ -2,12 +2,14 @@
 
 use super::Monitoring;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::{ClusterRecord, capability};
+use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, KUBERNETES_PREFIX};
-use quorate_domain::monitoring::findings::{ClusterObservation, Evaluation, FindingCode, disabled_compaction_finding};
+use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::capabilities::capability;
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::{Range, RangeEnd};
+use quorate_rules::monitoring::findings::{ClusterObservation, Evaluation, disabled_compaction_finding};
 use std::collections::HashMap;
 use std::time::Duration;
 

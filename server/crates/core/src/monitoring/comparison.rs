@@ -2,11 +2,12 @@
 
 use super::Monitoring;
 use crate::error::chain;
-use quorate_domain::clusters::hash_cost::MAX_STALL_MILLIS;
 use quorate_domain::clusters::{CORRUPT, ClusterView};
-use quorate_domain::monitoring::findings::{Alert, ClusterObservation, FindingCode, Thresholds};
+use quorate_domain::monitoring::findings::{Alert, FindingCode, Thresholds};
 use quorate_domain::operations::OperationState;
 use quorate_domain::{ClusterId, MemberId, Timestamp};
+use quorate_rules::clusters::hash_cost::MAX_STALL_MILLIS;
+use quorate_rules::monitoring::findings::ClusterObservation;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 

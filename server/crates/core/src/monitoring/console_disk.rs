@@ -5,7 +5,7 @@ use crate::blocking::blocking;
 use crate::error::CoreError;
 use quorate_disk::{DiskSpace, HEADROOM_BYTES};
 use quorate_domain::backups::snapshots::VaultLocation;
-use quorate_domain::monitoring::findings::ConsoleDisk;
+use quorate_rules::monitoring::findings::ConsoleDisk;
 use quorate_store::{DATABASE_FILE, METRICS_DATABASE_FILE};
 use std::collections::{BTreeMap, HashSet};
 use std::fs;

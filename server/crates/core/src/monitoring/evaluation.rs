@@ -2,20 +2,22 @@
 
 use super::Monitoring;
 use crate::error::CoreError;
-use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::at_work::AtWork;
-use quorate_domain::clusters::expected::LossSummary;
-use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::clusters::verdict::Assessment;
-use quorate_domain::hosts::task::HostTask;
+use quorate_domain::clusters::{ClusterView, LossSummary};
+use quorate_domain::live::LiveMessage;
 use quorate_domain::monitoring::findings::{
-    Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, RuleInput,
-    Severity, Silence, Thresholds, evaluate, failed_console_backup_finding, failing_channel_finding,
-    paused_operation_finding, release_list_finding, unprotected_console_finding, unverified_snapshot_finding,
+    Alert, Finding, FindingCode, FindingSettings, FindingStatus, Silence, Thresholds,
 };
 use quorate_domain::notifications::ChannelKind;
+use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::operations::{OperationState, OperationSummary};
-use quorate_domain::{ClusterId, Timestamp};
+use quorate_domain::{ClusterId, Severity, Timestamp};
+use quorate_rules::clusters::at_work::AtWork;
+use quorate_rules::clusters::verdict::Assessment;
+use quorate_rules::monitoring::findings::{
+    ClusterObservation, Evaluation, Incidents, RuleInput, evaluate, failed_console_backup_finding,
+    failing_channel_finding, paused_operation_finding, release_list_finding, unprotected_console_finding,
+    unverified_snapshot_finding,
+};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -4,11 +4,9 @@ use super::{Monitoring, visible_keys};
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
-use quorate_domain::backups::before_loss::BackupsBeforeLoss;
-use quorate_domain::clusters::baseline::VolumeChange;
-use quorate_domain::clusters::expected::{AcceptLoss, DataLoss, Expected, Losses, Queue};
-use quorate_domain::monitoring::findings::Finding;
+use quorate_domain::monitoring::findings::{AcceptLoss, Finding, Queue};
 use quorate_domain::{ClusterId, Problem};
+use quorate_rules::clusters::expected::{BackupsBeforeLoss, DataLoss, Expected, Losses, VolumeChange};
 use std::collections::HashMap;
 
 /// The parts of the losses that come from the database.

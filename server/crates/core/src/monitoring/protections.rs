@@ -3,10 +3,9 @@
 use super::Monitoring;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
-use quorate_domain::backups::protection::is_comparable;
-use quorate_domain::clusters::expected::DataLossKind;
 use quorate_domain::etcd::restored_auth::AuthState;
-use quorate_domain::monitoring::findings::Protection;
+use quorate_rules::clusters::expected::{DataLossKind, is_comparable};
+use quorate_rules::monitoring::findings::Protection;
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {

@@ -6,11 +6,11 @@ use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
-use quorate_domain::monitoring::changes::Reading;
-use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::findings::{FindingCode, Reversion};
 use quorate_operations::InspectedCluster;
 use quorate_operations::proven::{Circumstances, Histories};
+use quorate_rules::monitoring::changes::Reading;
+use quorate_rules::monitoring::diagnosis::Diagnosis;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! Gives findings to readers outside this area, without the key names that their rules hide.
 
-use quorate_domain::keys::Private;
+use quorate_domain::auth::private::Private;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus};
 use quorate_domain::{Action, ClusterId, Rights, Scope};
 

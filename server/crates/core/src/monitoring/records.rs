@@ -3,12 +3,13 @@
 use super::Monitoring;
 use crate::audit::CONSOLE_ACTOR;
 use crate::error::CoreError;
-use quorate_domain::monitoring::findings::{
-    FAILED_RENEWAL_MILLIS, Finding, Protections, Thresholds, client_certificate_finding, console_behind_finding,
-    failed_renewal_finding, server_certificate_finding, token_expiry_finding, unavailable_storage_finding,
-    unsaved_key_finding, unsaved_master_key_finding,
-};
+use quorate_domain::monitoring::findings::{Finding, Thresholds};
 use quorate_domain::{ClusterId, Timestamp};
+use quorate_rules::monitoring::findings::{
+    FAILED_RENEWAL_MILLIS, Protections, client_certificate_finding, console_behind_finding, failed_renewal_finding,
+    server_certificate_finding, token_expiry_finding, unavailable_storage_finding, unsaved_key_finding,
+    unsaved_master_key_finding,
+};
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -5,9 +5,10 @@ use crate::error::CoreError;
 use futures::{StreamExt, stream};
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Contact, HostSummary};
-use quorate_domain::monitoring::findings::{Finding, unused_host_finding};
+use quorate_domain::monitoring::findings::Finding;
 use quorate_domain::redaction::redact_message;
 use quorate_operations::CallError;
+use quorate_rules::monitoring::findings::unused_host_finding;
 use std::time::Duration;
 
 const FIRST_CHECK_DELAY: Duration = Duration::from_mins(2);

@@ -1,9 +1,9 @@
 //! The content of notifications, and its format for each kind of channel.
 
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::discovery::prometheus_labels;
 use quorate_domain::ids::ChannelId;
 use quorate_domain::monitoring::findings::Alert;
+use quorate_rules::monitoring::discovery::prometheus_labels;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -168,8 +168,8 @@ pub(super) fn alertmanager(messages: &[Message], offset_millis: i64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::ClusterId;
-    use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
+    use quorate_domain::monitoring::findings::{Finding, FindingCode};
+    use quorate_domain::{ClusterId, Severity};
 
     fn message(resolved_at: Option<Timestamp>) -> Message {
         let finding = Finding::new(FindingCode::MemberDown, Severity::Warning, "` <!channel> & @here");

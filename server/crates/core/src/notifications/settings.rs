@@ -3,7 +3,7 @@
 use super::email;
 use crate::error::CoreError;
 use quorate_domain::Problem;
-use quorate_domain::clusters::fleet::normalize_labels;
+use quorate_domain::names::normalize_labels;
 use quorate_domain::notifications::{ChannelKind, ChannelRequest, ChannelSettings};
 use quorate_pki::{contains_private_key, read_cas};
 use rustls::RootCertStore;

@@ -19,7 +19,7 @@ use crate::error::{CoreError, chain};
 use crate::operations::{AuthorizedStart, Operations, StartedBy, plan_shown_to, redact_stored_plan};
 use crate::permit::{Permit, RunPermit, act};
 use eligibility::UserAccess;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::approval::{
     ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, DISABLE_RULE_REQUEST_KIND,
     Decision, normalize_reason,

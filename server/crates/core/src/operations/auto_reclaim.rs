@@ -1,5 +1,5 @@
 //! Starts `reclaim_space` after a NOSPACE alarm, in the clusters whose admin has turned that on.
-//! `domain::unattended::space` decides.
+//! `rules::unattended::space` decides.
 
 use crate::audit::{AuditDraft, CONSOLE_ACTOR};
 use crate::error::CoreError;
@@ -10,18 +10,20 @@ use futures::future::join_all;
 use quorate_domain::clusters::space::ReclaimSpaceParams;
 use quorate_domain::clusters::{ClusterView, NOSPACE};
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::findings::{Finding, blocked_reclaim_finding, reclaim_attempt_finding};
+use quorate_domain::monitoring::findings::Finding;
 use quorate_domain::operations::plan::Verdict;
 use quorate_domain::operations::{OperationParams, OperationSummary};
-use quorate_domain::unattended::Work;
-use quorate_domain::unattended::space::{
-    ATTEMPT_INTERVAL_MILLIS, AutoReclaim, BYTES_PER_KEY, Compaction, Decision, Obstacle, Proposal, Situation, decide,
-    has_alarm, is_recent, live_keys_fill_quota,
-};
+use quorate_domain::unattended::AutoReclaim;
 use quorate_domain::{ClusterId, Problem};
 use quorate_keys::{RangeReader, VisibleKeys};
 use quorate_operations::Plan;
 use quorate_operations::kinds::reclaim_space;
+use quorate_rules::monitoring::findings::{blocked_reclaim_finding, reclaim_attempt_finding};
+use quorate_rules::unattended::Work;
+use quorate_rules::unattended::space::{
+    ATTEMPT_INTERVAL_MILLIS, BYTES_PER_KEY, Compaction, Decision, Obstacle, Proposal, Situation, decide, has_alarm,
+    is_recent, live_keys_fill_quota,
+};
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -8,9 +8,10 @@ use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use futures::future::join_all;
 use quorate_domain::clusters::{
-    Capability, ClientRoute, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole,
-    MemberView, Reachability, capabilities, client_url,
+    ClientRoute, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole, MemberView,
+    Reachability, client_url,
 };
+use quorate_domain::operations::capabilities::{Capability, capabilities};
 use quorate_domain::{ClusterId, HostId, Problem, ProblemKind, Scope, SecretId};
 use quorate_etcd::{Access, EtcdError, MemberClient, RawCredentials};
 use quorate_operations::CallError;

@@ -6,9 +6,9 @@ use crate::permit::{Permit, act};
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict};
-use quorate_domain::clusters::hash_cost::{HashCost, hashed_bytes};
-use quorate_domain::monitoring::findings::Comparison;
 use quorate_operations::effect::ClusterTarget;
+use quorate_rules::clusters::hash_cost::{HashCost, hashed_bytes};
+use quorate_rules::monitoring::findings::Comparison;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 

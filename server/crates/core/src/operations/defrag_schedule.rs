@@ -7,14 +7,14 @@ use crate::jobs::Jobs;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::clusters::at_work::AtWork;
 use quorate_domain::clusters::space::DefragmentParams;
 use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings, corruption_risk};
 use quorate_domain::operations::plan::Verdict;
 use quorate_domain::problem::FieldError;
-use quorate_domain::unattended::{Hold, Work};
 use quorate_domain::{ClusterId, MemberId, OperationId, Problem, ProblemKind, Timestamp};
+use quorate_rules::clusters::at_work::AtWork;
+use quorate_rules::unattended::{Hold, Work};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Lists leftovers, and deletes those that are not on hosts. The rules are in `domain::operations::cleanup`.
+//! Lists leftovers, and deletes those that are not on hosts. The rules are in `rules::operations::cleanup`.
 
 use crate::audit::AuditDraft;
 use crate::error::CoreError;
@@ -7,11 +7,12 @@ use crate::permit::{Permit, act, scope_of};
 use futures::{StreamExt, stream};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::Replaces;
-use quorate_domain::operations::cleanup::{Footprint, Leftover, Leftovers, Records, UncheckedHost};
+use quorate_domain::operations::cleanup::{Leftover, Leftovers, UncheckedHost};
 use quorate_domain::redaction::redact_message;
 use quorate_domain::{Action, OperationId, Problem, SnapshotId, Timestamp};
 use quorate_operations::leftovers::footprint;
 use quorate_operations::{CallError, Planner};
+use quorate_rules::operations::cleanup::{Footprint, Records};
 use quorate_store::StoreError;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -2,7 +2,7 @@
 
 use crate::error::{CoreError, chain};
 use crate::operations::Operations;
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::{
     LogEntry, OperationKind, OperationState, OperationSummary, OutputLine, Progress, StepState,
 };

@@ -146,10 +146,13 @@ fn hide_commands(plan: &mut PlanView, notice: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::clusters::patroni::{self, PatroniScope, WriteOutage};
-    use quorate_domain::keys::{Key, KeyRule};
+    use quorate_domain::auth::key_rules::KeyRule;
+    use quorate_domain::clusters::patroni::PatroniScope;
+    use quorate_domain::keys::Key;
     use quorate_domain::operations::plan::{Confirmation, OperationClass, PlanStep, Verdict};
     use quorate_domain::{ClusterRole, RoleAssignment, Timestamp};
+    use quorate_rules::clusters::patroni;
+    use quorate_rules::clusters::patroni::WriteOutage;
     use serde_json::{Value, json};
 
     fn cluster(n: u8) -> ClusterId {

@@ -7,8 +7,8 @@ use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::operations::plan::Verdict;
 use quorate_domain::operations::tls::RenewParams;
 use quorate_domain::operations::{OperationKind, OperationParams};
-use quorate_domain::unattended::{Hold, Work};
 use quorate_domain::{Problem, ProblemKind};
+use quorate_rules::unattended::{Hold, Work};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

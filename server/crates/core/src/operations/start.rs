@@ -8,14 +8,14 @@ use crate::operations::Operations;
 use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
 use quorate_domain::clusters::HealthReason;
-use quorate_domain::monitoring::diagnosis::MemberExit;
 use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::operations::plan::{Check, CheckKind, PlanView, StartOutcome, StartRequest, Verdict};
 use quorate_domain::operations::{ClaimHolder, OperationAction, OperationKind, OperationParams, Takeover, approval};
-use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
 use quorate_operations::plan::StepRole;
 use quorate_operations::{Plan, render};
+use quorate_rules::monitoring::diagnosis::MemberExit;
+use quorate_rules::unattended::Work;
 use quorate_store::{OperationRow, StoreError};
 
 pub(crate) enum StartedBy<'a> {

@@ -4,7 +4,7 @@
 use crate::error::CoreError;
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
-use quorate_domain::keys::Private;
+use quorate_domain::auth::private::Private;
 use quorate_domain::operations::acceptance::{ACCEPT, PLAIN_HTTP_CLIENTS};
 use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::{OperationKind, OperationState};

@@ -1,7 +1,7 @@
 //! Tests for denials and their messages.
 
 use super::*;
-use quorate_domain::keys::KeyRule;
+use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, TokenId, TokenScope};
 
 #[test]

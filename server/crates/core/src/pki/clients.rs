@@ -5,12 +5,12 @@ use crate::actor::Actor;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::clusters::applications::Application;
-use quorate_domain::clusters::applications::download::{DownloadCertificate, TlsFiles};
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::names::check_name;
 use quorate_domain::pki::{CaSlot, CertificateInfo, ClientCertificate, ClusterPki, NewClientCertificate};
 use quorate_domain::{Problem, ProblemKind, Scope};
 use quorate_pki::{bundle, inspect, inspect_each};
+use quorate_rules::clusters::applications::{DownloadCertificate, TlsFiles};
 use quorate_store::Tx;
 use secrecy::ExposeSecret;
 

@@ -3,8 +3,9 @@
 use crate::support::{Fixture, actor, assert_field_error, expect_problem, open_store};
 use quorate_core::clock::Clock;
 use quorate_core::{Actor, AuthMethod, CoreError, act};
+use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::auth::tokens::CreateToken;
-use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::keys::Key;
 use quorate_domain::operations::approval::{
     ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, REQUEST_TTL_MILLIS, TwoPersonRule,
 };

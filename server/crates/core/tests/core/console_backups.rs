@@ -4,12 +4,11 @@
 use crate::support::snapshots::{IDENTITY, local_vault, operation_row};
 use crate::support::{DAY, Fixture, HOUR};
 use quorate_core::backups::storage::NewVaultSecrets;
-use quorate_domain::backups::console_backup::{
-    ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
-};
+use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule};
 use quorate_domain::backups::snapshots::{NewVault, SnapshotState};
 use quorate_domain::operations::LogKind;
 use quorate_domain::{ClusterId, Problem, ProblemKind, Timestamp, VaultId};
+use quorate_rules::backups::console_backup::ConsoleBackupManifest;
 use quorate_store::{KEY_FILE, MasterKey, StagedBackup, StoreError};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::{until, until_some};

@@ -6,9 +6,11 @@ use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
 use quorate_domain::etcd::version::RELEASE_DATA_DATE;
 use quorate_domain::ids::ChannelId;
-use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode, NewSilence, Severity};
+use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode, NewSilence};
 use quorate_domain::notifications::{ChannelKind, ChannelSettings};
-use quorate_domain::{ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SecretId, SnapshotId, Timestamp};
+use quorate_domain::{
+    ClusterRole, ProblemKind, Rights, Role, RoleAssignment, Scope, SecretId, Severity, SnapshotId, Timestamp,
+};
 use quorate_etcd::etcd_client::{Client, ConnectOptions};
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7, EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::until::{until, until_some};

@@ -3,8 +3,9 @@
 use crate::support::keys::{key_query, value_query};
 use crate::support::{Fixture, actor};
 use quorate_core::act;
+use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{IndexPhase, Key, KeyPage, KeyQuery, KeyRule, KeySearch, Source};
+use quorate_domain::keys::{IndexPhase, Key, KeyPage, KeyQuery, KeySearch, Source};
 use quorate_domain::{Problem, ProblemKind, Role, Scope};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until;

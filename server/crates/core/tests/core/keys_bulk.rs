@@ -5,10 +5,10 @@ use crate::support::{Fixture, actor, expect_problem};
 use futures::StreamExt;
 use quorate_core::keys::{ExportQuery, FileFormat};
 use quorate_core::{Actor, act};
+use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
-    CompareQuery, CompareValueQuery, DifferenceKind, ImportAction, ImportMode, Key, KeyFile, KeyRule, PreviewQuery,
-    ValueDiff,
+    CompareQuery, CompareValueQuery, DifferenceKind, ImportAction, ImportMode, Key, KeyFile, PreviewQuery, ValueDiff,
 };
 use quorate_domain::{ProblemKind, Role, Scope};
 use quorate_keys::files::KeyRecord;

@@ -3,8 +3,10 @@
 use crate::keys_operations::run_to_completion;
 use crate::support::{Fixture, actor};
 use quorate_core::Actor;
-use quorate_domain::keys::{Key, KeyRule, KeySettings, PlanDifferences};
-use quorate_domain::operations::plan::{DiffChange, PlanRequest};
+use quorate_domain::auth::key_rules::{KeyRule, KeySettings};
+use quorate_domain::diff::DiffChange;
+use quorate_domain::keys::{Key, PlanDifferences};
+use quorate_domain::operations::plan::PlanRequest;
 use quorate_domain::{Problem, ProblemKind, Role};
 use serde_json::{Value, json};
 

@@ -7,10 +7,10 @@ use futures::StreamExt;
 use quorate_core::Actor;
 use quorate_core::keys::{FileFormat, MovePermit};
 use quorate_core::permit::act;
+use quorate_domain::auth::key_rules::{KeyRule, KeySettings};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
-    EditOutcome, Encoding, GrantLease, Key, KeyRule, KeySettings, LeaseChoice, MoveKey, PutKey, Syntax, ValueFormat,
-    ValueQuery,
+    EditOutcome, Encoding, GrantLease, Key, LeaseChoice, MoveKey, PutKey, Syntax, ValueFormat, ValueQuery,
 };
 use quorate_domain::{LeaseId, Problem, ProblemKind, Rights, Role, Scope};
 use quorate_testkit::etcd::EtcdCluster;

@@ -3,11 +3,11 @@
 use crate::support::keys::{history_query, put};
 use crate::support::{Fixture, expect_problem};
 use quorate_core::live::LiveSubscription;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
     DiffQuery, EditOutcome, HistoryPage, HistoryQuery, Key, KeyWatchEvents, PutKey, RestoreKey,
 };
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Problem, ProblemKind};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::until::until_some;

@@ -7,11 +7,11 @@ use quorate_core::clock::SystemClock;
 use quorate_core::live::{
     ClusterMonitor, DirectEndpoints, EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent,
 };
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{
     ClusterEvent, ClusterEventKind as Kind, ClusterRecord, ClusterView, HealthLevel, HealthReason, MemberRole,
     MemberView, Reachability, UnitState,
 };
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{ClusterId, HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::{MemberEndpoint, RawCredentials};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION};

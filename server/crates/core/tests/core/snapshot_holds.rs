@@ -3,8 +3,9 @@
 use crate::support::snapshots::hourly;
 use crate::support::{DAY, Fixture, HOUR, actor, expect_problem};
 use quorate_core::Actor;
+use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
-use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::keys::Key;
 use quorate_domain::{ProblemKind, Role, SnapshotId};
 use quorate_etcd::PutLease;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;

@@ -3,15 +3,14 @@
 
 use crate::support::snapshots::{hourly, local_vault};
 use crate::support::{DAY, Fixture, HOUR, MINUTE};
-use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::{
-    NewSchedule, Retention, RetentionCandidate, Schedule, SnapshotState, expired_snapshots,
-};
-use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
+use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, SnapshotState};
+use quorate_domain::monitoring::findings::{Finding, FindingCode};
 use quorate_domain::operations::tls::is_renewal_due;
 use quorate_domain::pki::{CertificateInfo, Validity};
-use quorate_domain::unattended::Work;
+use quorate_domain::{Severity, Timestamp};
 use quorate_pki::Authority;
+use quorate_rules::backups::snapshots::{RetentionCandidate, expired_snapshots};
+use quorate_rules::unattended::Work;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until;
 use rand::rngs::StdRng;

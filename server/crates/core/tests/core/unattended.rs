@@ -5,7 +5,7 @@ use crate::support::{DAY, Fixture, HOUR};
 use quorate_domain::SnapshotId;
 use quorate_domain::backups::snapshots::{Schedule, Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
-use quorate_domain::unattended::{Hold, Work};
+use quorate_rules::unattended::{Hold, Work};
 
 #[tokio::test]
 async fn each_kind_of_work_waits_for_its_own_conditions() {

@@ -4,7 +4,7 @@
 use crate::auth::access::Role;
 use crate::auth::users::UserState;
 use crate::ids::{ClusterId, TokenId, UserId};
-use crate::time::Timestamp;
+use crate::time::{DAY_MILLIS, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
@@ -14,8 +14,6 @@ pub const MAX_LIFETIME_DAYS: u32 = 3650;
 pub const MAX_CLUSTERS_PER_TOKEN: usize = 100;
 /// How long before its expiry a token is reported as expiring.
 pub const EXPIRY_WARNING_MILLIS: u64 = 7 * 86_400_000;
-
-const DAY_MILLIS: i64 = 86_400_000;
 
 /// The expiry of an API token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 //! tokens are in `tokens`.
 
 use crate::auth::access::{Rights, Role, RoleAssignment};
+use crate::auth::key_rules::KeyRule;
 use crate::ids::{SessionId, UserId};
-use crate::keys::KeyRule;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -1,21 +1,11 @@
 //! Continuous backup: base snapshots and a log of all revisions, from which the console builds a snapshot of any
 //! revision. A timeline is one uninterrupted history of a cluster. A restore starts a new timeline.
 
-mod catalog;
-mod defaults;
-mod state;
 mod unattached;
 mod undo;
 
-pub use catalog::{
-    BaseSnapshot, RecordedRevisionRange, SegmentInfo, expired_base_count, snapshot_index_for_revision, windows,
-};
-pub use defaults::{
-    DEFAULT_MAX_LOG_MIB, RecordingObstacle, counted_base_bytes, is_continuous_backup_wanted, log_size_limit,
-};
-pub use state::{LogGap, RecorderPosition, RecorderState, TimelineEnd};
-pub use unattached::{UnattachedLog, expendable_bases, found_log, log_expiry, log_expiry_note};
-pub use undo::{EarlierState, KeySelection, earlier_backups};
+pub use unattached::{UnattachedLog, log_expiry_note};
+pub use undo::{EarlierState, KeySelection, UndoChangesParams, earlier_backups};
 
 use crate::ids::{SnapshotId, TimelineId, VaultId};
 use crate::json_u64::JsonU64;
@@ -199,4 +189,9 @@ pub struct RecordedChange {
     pub after: Option<ValueView>,
     /// The difference, in which a missing key counts as empty; null if the value is masked.
     pub diff: Option<ValueDiff>,
+}
+
+/// A caller that declines the daily snapshot gets no other backup without asking for it.
+pub fn is_continuous_backup_wanted(requested: Option<bool>, daily_backup: bool) -> bool {
+    requested.unwrap_or(daily_backup)
 }

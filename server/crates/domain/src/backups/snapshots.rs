@@ -5,10 +5,8 @@ mod cursor;
 mod destination;
 mod folder_counts;
 mod health;
-mod holds;
 mod opened;
 mod restorable;
-mod restore;
 mod retention;
 mod revision_bump;
 mod schedule;
@@ -19,19 +17,14 @@ pub use cursor::SnapshotCursor;
 pub use destination::{StoragePurpose, encrypted_default, rank_destinations};
 pub use folder_counts::{FolderCounter, FolderCounts};
 pub use health::{BackupFacts, BackupHealth};
-pub use holds::{CountedSnapshot, Keep, RetentionHold, SnapshotFolders, kept_snapshots, update_holds};
 pub use opened::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase};
-pub use restore::{
-    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RestorePurpose, RevertRestoreParams,
-    RevisionBump,
-};
-pub use retention::{Retention, RetentionCandidate, expired_snapshots};
+pub use restorable::latest;
+pub use retention::{Retention, RetentionHold};
 pub use revision_bump::{calculate_bump, samples_since_last_restore};
 pub use schedule::{NewSchedule, NextRun, Schedule, default_drill_cron};
 pub use survivors::{
-    LogPosition, MembershipDifference, RecoveryOption, ReturnedMember, SourceLog, SurvivingData, Survivor,
-    SurvivorState, SurvivorSummary, WalCommit, WalState, backups_ahead, rank_survivors, recovery_options,
-    restart_advice,
+    LogPosition, MembershipDifference, RecoveryOption, RecoverySource, SurvivingData, Survivor, SurvivorState,
+    SurvivorSummary, WalCommit, WalState,
 };
 pub use vault::{BackupSettings, DefaultVault, Encryption, NewVault, S3Credentials, StorageScan, Vault, VaultLocation};
 

@@ -1,7 +1,6 @@
 //! An application is an etcd user, a role and a client certificate with one name, and one download that configures its
 //! client.
 
-pub mod download;
 pub mod presets;
 
 use crate::etcd::auth::{CONSOLE_USER, EtcdAccess, EtcdAuth, EtcdPermission, ROOT};

@@ -131,7 +131,7 @@ impl ClusterView {
         self.voters().filter(|m| m.reachability == Reachability::Answering).count()
     }
 
-    pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberView> {
+    pub fn voters(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|m| m.role == MemberRole::Voter)
     }
 
@@ -214,9 +214,9 @@ impl ClusterView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clusters::expected::LossSummary;
+    use crate::Severity;
+    use crate::clusters::LossSummary;
     use crate::fixtures::cluster_with_voters;
-    use crate::monitoring::findings::Severity;
 
     #[test]
     fn open_loss_puts_a_cluster_at_risk_and_hides_no_failed_member() {

@@ -135,7 +135,7 @@ impl Layout {
     }
 
     /// Why discovery could not read the member's configuration.
-    pub(super) fn unreadable_config_reason(&self) -> Option<&str> {
+    pub(crate) fn unreadable_config_reason(&self) -> Option<&str> {
         Some(self.unmanaged_reason.as_str()).filter(|reason| !reason.is_empty())
     }
 

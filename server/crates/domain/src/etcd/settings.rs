@@ -3,15 +3,13 @@
 
 mod defaults;
 mod table;
-mod translate;
 pub(crate) mod value;
 
 pub use defaults::{default_compaction_mode, default_value};
-pub use translate::{Translation, translate};
-pub use value::{Value, is_true};
+pub use value::{Value, duration_nanos, is_true, parse_gates};
 
-use crate::clusters::config::Settings;
 use crate::etcd::version::Version;
+use std::collections::BTreeMap;
 use table::{GATE_VERSIONS, SETTINGS};
 
 /// The setting that switches features on and off from etcd 3.6 on.
@@ -28,12 +26,12 @@ pub struct Setting {
     since: Version,
     /// The last minor version that has this setting.
     last_minor: u16,
-    successor: Successor,
+    pub successor: Successor,
 }
 
 /// The replacement for a setting that a later minor version removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Successor {
+pub enum Successor {
     /// No replacement, so the user is warned.
     None,
     /// No replacement is needed: a running member behaves the same without the setting.
@@ -43,7 +41,7 @@ enum Successor {
 }
 
 impl Setting {
-    fn exists_in(&self, version: Version) -> bool {
+    pub fn exists_in(&self, version: Version) -> bool {
         self.since <= version && version.minor <= self.last_minor
     }
 }
@@ -110,7 +108,7 @@ pub fn check_setting_conflicts(settings: &Settings) -> Result<(), String> {
         return Err(format!("{} and {new} cannot both be set. Remove {0}", old.name));
     }
     let millis = |name: &str, default: u32| get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
-    crate::operations::install::check_raft_timing(millis("heartbeat-interval", 100), millis("election-timeout", 1000))
+    check_raft_timing(millis("heartbeat-interval", 100), millis("election-timeout", 1000))
 }
 
 /// Checks that a change of the auto-compaction settings does not disable compaction by accident. `default_mode` is the
@@ -145,10 +143,25 @@ pub fn check_auto_compaction_change(
 }
 
 /// The setting that `version` has in place of `name`.
-fn predecessor(name: &str, version: Version) -> Option<&'static Setting> {
+pub fn predecessor(name: &str, version: Version) -> Option<&'static Setting> {
     SETTINGS.iter().find(|old| {
         old.exists_in(version) && matches!(old.successor, Successor::Renamed(new) | Successor::Gate(new) if new == name)
     })
+}
+
+/// A member's effective settings, by etcd's flag names.
+pub type Settings = BTreeMap<String, String>;
+
+/// Checks the ratio of election timeout to heartbeat interval. etcd enforces it at every start (`Validate` in its embed
+/// package).
+pub(crate) fn check_raft_timing(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
+    if election_millis < heartbeat_millis.saturating_mul(5) {
+        return Err(
+            "etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended"
+                .into(),
+        );
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -10,9 +10,8 @@ mod ssh_config;
 mod table;
 mod yaml;
 
-use crate::clusters::fleet::normalize_labels;
 use crate::hosts::NewHost;
-use crate::names::{SshTarget, check_login_name, check_name, url_host};
+use crate::names::{SshTarget, check_login_name, check_name, normalize_labels, url_host};
 use crate::reading::Reading;
 use inventory::Inventory;
 use std::net::IpAddr;

@@ -2,8 +2,7 @@
 //! that was reviewed. No type here contains a value.
 
 use super::{Key, KeyMeta, ParseReport};
-use crate::backups::continuous::ChangeRange;
-use crate::ids::{ClusterId, KeyFileId, SnapshotId, TimelineId};
+use crate::ids::{ClusterId, KeyFileId};
 use crate::json_u64::JsonU64;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -112,47 +111,6 @@ pub struct CopyKeysParams {
 impl CopyKeysParams {
     pub fn destination_prefix(&self) -> &Key {
         self.to_prefix.as_ref().unwrap_or(&self.prefix)
-    }
-}
-
-/// Parameters of `undo_changes`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct UndoChangesParams {
-    /// ID of the cluster in which to undo changes.
-    pub cluster: ClusterId,
-    /// The first revision to undo (inclusive).
-    pub from_revision: JsonU64,
-    /// The last revision to undo (inclusive).
-    pub to_revision: JsonU64,
-    /// Key prefix; empty for all keys.
-    #[serde(default)]
-    pub prefix: Key,
-    /// Also revert keys that had a lease before or after the range. A key whose earlier lease has expired is skipped.
-    #[serde(default)]
-    pub include_leased: bool,
-    /// Only recreate the deleted keys, and keep all other changes of the range. If no backup has the range, the keys
-    /// come from etcd's history, or else from the last backup before the range.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub only_deleted: bool,
-    /// The timeline; null for the newest timeline that contains the range.
-    #[serde(default)]
-    pub timeline: Option<TimelineId>,
-    /// Use only this snapshot of the cluster: its history or, with `only_deleted`, its keys if it precedes the range.
-    #[serde(default)]
-    pub snapshot: Option<SnapshotId>,
-}
-
-impl UndoChangesParams {
-    pub fn range(&self) -> ChangeRange {
-        ChangeRange {
-            from_revision: self.from_revision,
-            to_revision: self.to_revision,
-            prefix: Some(self.prefix.clone()),
-            timeline: self.timeline.clone(),
-            snapshot: self.snapshot.clone(),
-        }
     }
 }
 

@@ -2,8 +2,8 @@
 //! reader requests them with their own rights, and they are never stored.
 
 use super::{ImportAction, Key, ValueDiff};
+use crate::diff::DiffChange;
 use crate::json_u64::JsonU64;
-use crate::operations::plan::DiffChange;
 use serde::{Deserialize, Serialize};
 
 const CONTEXT_LINES: usize = 2;
@@ -87,7 +87,7 @@ impl ValueDiff {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::plan::DiffLine;
+    use crate::diff::DiffLine;
 
     fn excerpt(lines: impl Iterator<Item = (DiffChange, String)>) -> ValueDiff {
         let lines = lines.map(|(change, text)| DiffLine { change, text }).collect();

@@ -2,9 +2,9 @@
 //! written back, except for base64 and for text exactly as stored.
 
 use super::{Key, KeyMeta};
+use crate::diff::DiffLine;
 use crate::ids::{MemberId, TimelineId};
 use crate::json_u64::JsonU64;
-use crate::operations::plan::DiffLine;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 

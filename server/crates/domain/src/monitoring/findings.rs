@@ -1,105 +1,31 @@
-//! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules
-//! produce.
+//! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the same findings.
 
-mod availability;
-mod causes;
-mod commands;
-mod console;
-mod console_disk;
-mod culprits;
-mod differences;
-mod evidence;
-mod expiry;
-mod explanations;
-mod fixes;
-mod incidents;
-mod integrity;
-mod losses;
-#[cfg(test)]
-mod model;
+mod inspection;
 mod parts;
-mod patroni;
 mod policy;
-mod protections;
-mod readiness;
-mod renewal;
-mod replay;
-mod requests;
-mod resources;
-mod restoring;
-mod revert;
-mod rules;
-mod selection;
+mod reversion;
 mod settings;
-mod signals;
 mod silence;
-mod space;
-mod suspects;
 mod table;
-#[cfg(test)]
-mod tests;
 
-pub use console::{
-    console_behind_finding, failed_console_backup_finding, failing_channel_finding, unavailable_storage_finding,
-    unprotected_console_finding, unsaved_key_finding, unsaved_master_key_finding, unused_host_finding,
+pub use inspection::{
+    CERTIFICATE_CRITICAL_DAYS, ClonedMember, Disk, FormerEndpoint, Inspection, LoginFailure, certificate_expiry_finding,
 };
-pub use console_disk::{ConsoleDisk, unverified_snapshot_finding};
-pub use culprits::culprit_findings;
-pub use differences::difference_details;
-pub use expiry::{UsedToken, release_list_finding, server_certificate_finding, token_expiry_finding};
-pub use explanations::Investigation;
-pub use incidents::Incidents;
-pub use integrity::{ClonedMember, Comparison};
-pub use parts::Detail;
+pub use parts::{AFFECTED, ALL_NAMES, AT_RISK, Detail, MAX_SUMMARY_WORDS};
 pub use policy::{Input, Policy};
-pub use protections::{Protection, ProtectionStates, Protections};
-pub use readiness::{
-    Disk, FormerEndpoint, Inspection, LoginFailure, certificate_expiry_finding, client_certificate_finding,
-    update_restorability,
-};
-pub use renewal::{FAILED_RENEWAL_MILLIS, failed_renewal_finding};
-pub use replay::RuleInput;
-pub use restoring::has_old_quorum_returned;
-pub use revert::{Reversion, blames_files, prevents_proof};
-pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation_finding};
-pub use settings::{FindingSettings, ThresholdField, Thresholds};
-pub use signals::{is_near_quota, signals};
+pub use reversion::Reversion;
+pub use settings::{AcceptLoss, FindingSettings, Queue, ThresholdField, Thresholds, check_metrics_url};
 pub use silence::{NewSilence, Silence};
-pub use space::{blocked_reclaim_finding, disabled_compaction_finding, reclaim_attempt_finding};
-pub use suspects::Suspects;
-pub use table::FindingCode;
+pub use table::{FindingCode, UNAVAILABLE};
 
+use crate::clusters::{ClusterView, MemberView};
 use crate::ids::SilenceId;
 use crate::keys::Key;
 use crate::monitoring::diagnosis::{CauseKind, HostCommand};
-use crate::operations::{OperationKind, OperationParams};
-use crate::{ClusterId, Timestamp};
+use crate::operations::{OperationKind, OperationParams, OperationState, OperationSummary};
+use crate::{ClusterId, Severity, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-/// The urgency of a finding, worst last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum Severity {
-    /// A recommendation. It never fires an alert.
-    Advice,
-    /// Needs attention soon.
-    Warning,
-    /// Needs attention now.
-    Critical,
-}
-
-impl Severity {
-    /// The name in the API.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Advice => "advice",
-            Self::Warning => "warning",
-            Self::Critical => "critical",
-        }
-    }
-}
 
 /// A problem of a cluster or of the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,7 +101,7 @@ impl Finding {
         Self { subject: subject.into(), ..self }
     }
 
-    fn with_fix(self, fix: impl Into<Option<OperationParams>>) -> Self {
+    pub fn with_fix(self, fix: impl Into<Option<OperationParams>>) -> Self {
         let fix = fix.into();
         Self {
             fix_params: fix.as_ref().map(OperationParams::to_json),
@@ -184,17 +110,17 @@ impl Finding {
         }
     }
 
-    fn withhold_fix(&mut self, reason: &str) {
+    pub fn withhold_fix(&mut self, reason: &str) {
         (self.fix, self.fix_params) = (None, None);
         self.advise_first(reason);
     }
 
-    fn offers(&self, kind: OperationKind) -> bool {
+    pub fn offers(&self, kind: OperationKind) -> bool {
         self.fix.as_deref() == Some(kind.name())
     }
 
     /// Offers an operation whose parameters a user must choose.
-    fn with_fix_needing_input(self, kind: OperationKind) -> Self {
+    pub fn with_fix_needing_input(self, kind: OperationKind) -> Self {
         Self { fix: Some(kind.name().to_owned()), fix_params: None, ..self }
     }
 
@@ -272,7 +198,7 @@ pub struct Alert {
 impl Alert {
     /// Whether `status` is the current state of this alert's incident.
     pub fn is_about(&self, status: &FindingStatus) -> bool {
-        self.cluster == status.cluster && incidents::same_incident(&self.finding, &status.finding)
+        self.cluster == status.cluster && same_incident(&self.finding, &status.finding)
     }
 
     /// Returns the first of the active `silences` that covers this alert, if it is firing.
@@ -295,4 +221,19 @@ pub enum AlertState {
     Resolved,
     /// Firing and resolved alerts.
     All,
+}
+
+/// Whether two findings belong to the same incident. For example, an outage can alternate between "unreachable" and "no
+/// quorum".
+pub fn same_incident(a: &Finding, b: &Finding) -> bool {
+    let canonical_code = |code: FindingCode| code.policy().incident.unwrap_or(code);
+    canonical_code(a.code) == canonical_code(b.code) && a.subject == b.subject
+}
+
+/// The recovered members are closed to clients, so a quorum without them is that of the excluded members.
+pub fn has_old_quorum_returned(restore: &OperationSummary, view: &ClusterView) -> bool {
+    OperationKind::parse(&restore.kind) == Some(OperationKind::RescueCluster)
+        && restore.state == OperationState::Waiting
+        && view.tolerance.has_quorum()
+        && view.voters().any(MemberView::poll_failed)
 }

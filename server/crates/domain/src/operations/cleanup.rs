@@ -1,11 +1,5 @@
 //! Leftovers: the files that operations leave on hosts and in backup storage, and the parameters that delete them.
 
-mod rules;
-#[cfg(test)]
-mod tests;
-
-pub use rules::{Footprint, FoundPath, Records, created_path};
-
 use crate::json_u64::JsonU64;
 use crate::{ClusterId, HostId, OperationId, SnapshotId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -88,7 +82,7 @@ pub struct Leftover {
 }
 
 /// An ID names the cluster and the host, so that a request is authorized first, and contacts no other host.
-fn item_id(cluster: Option<&ClusterId>, host: Option<&HostId>, name: &str) -> String {
+pub fn item_id(cluster: Option<&ClusterId>, host: Option<&HostId>, name: &str) -> String {
     format!("{}:{}:{name}", cluster.map_or("", ClusterId::as_str), host.map_or("", HostId::as_str))
 }
 

@@ -3,7 +3,8 @@
 use super::kind::properties::Changes;
 use super::plan::{Check, Verdict};
 use super::{OperationKind, OperationState, OperationSummary};
-use crate::{ClusterId, HostId, OperationId, Timestamp, UserId};
+use crate::clusters::verdict::HostMaintenance;
+use crate::{ClusterId, HostId, OperationId, UserId};
 use serde::{Deserialize, Serialize};
 
 pub const DEFAULT_WAIT_MINUTES: u32 = 30;
@@ -163,18 +164,6 @@ impl LockOwner {
     pub fn may_end(&self, holder: Option<&Self>, is_admin: bool) -> bool {
         holder == Some(self) || (is_admin && self.job.is_none())
     }
-}
-
-/// The maintenance of a member's host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct HostMaintenance {
-    /// The host that may be down.
-    pub host: HostId,
-    /// Who started the maintenance.
-    pub owner: String,
-    /// Start time.
-    pub since: Timestamp,
 }
 
 impl OperationKind {

@@ -3,6 +3,7 @@
 
 use crate::backups::continuous::is_continuous_backup_wanted;
 use crate::clusters::{ConnectionMode, DEFAULT_UNIT, Scheme};
+use crate::etcd::settings::check_raft_timing;
 use crate::etcd::version::{Version, default_candidates};
 use crate::hosts::HostFacts;
 use crate::hosts::packages::shared_releases;
@@ -342,18 +343,6 @@ pub(crate) fn check_port(port: u16) -> Result<(), String> {
 
 pub(crate) fn check_range(value: u64, min: u64, max: u64, description: &str) -> Result<(), String> {
     if (min..=max).contains(&value) { Ok(()) } else { Err(format!("Use {description}")) }
-}
-
-/// Checks the ratio of election timeout to heartbeat interval. etcd enforces it at every start (`Validate` in its embed
-/// package).
-pub(crate) fn check_raft_timing(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
-    if election_millis < heartbeat_millis.saturating_mul(5) {
-        return Err(
-            "etcd requires an election timeout of at least 5 times the heartbeat interval; 10 times is recommended"
-                .into(),
-        );
-    }
-    Ok(())
 }
 
 #[cfg(test)]

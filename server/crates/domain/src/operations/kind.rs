@@ -5,19 +5,20 @@
 
 pub(crate) mod properties;
 
-use crate::backups::snapshots::{
-    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams,
-};
+pub use properties::{Access, Changes, Disruption, KindProperties, Outage, Outcome, Replaces};
+
+use crate::backups::continuous::UndoChangesParams;
+use crate::backups::snapshots::RecoverySource;
 use crate::clusters::space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams};
 use crate::etcd::auth::AuthenticationParams;
 use crate::hosts::ssh_key::RotateSshKeyParams;
-use crate::hosts::task::FinishRemovalParams;
 use crate::ids::{HostId, SnapshotId};
-use crate::keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode, UndoChangesParams};
+use crate::keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode};
 use crate::operations::acceptance::ACCEPT;
 use crate::operations::adopt::AdoptParams;
 use crate::operations::cleanup::CleanUpParams;
 use crate::operations::host_maintenance::{MaintainHostParams, RebootHostsParams};
+use crate::operations::host_task::FinishRemovalParams;
 use crate::operations::install::{InstallMember, InstallParams};
 use crate::operations::membership::{
     AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
@@ -25,12 +26,11 @@ use crate::operations::membership::{
 };
 use crate::operations::moves::{MoveDataParams, MoveMembersParams};
 use crate::operations::plan::OperationClass;
+use crate::operations::restore::{RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams};
 use crate::operations::revert::RevertChangeParams;
 use crate::operations::tls::{RenewParams, TlsParams};
 use crate::operations::upgrade::UpgradeParams;
-use properties::{
-    Access, Changes, Claim, Disruption, KindProperties, Layouts, Outage, Outcome, Repairs, Replaces, Versions,
-};
+use properties::{Claim, Layouts, Repairs, Versions};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -90,11 +90,11 @@ macro_rules! kinds {
                 match self { $(Self::$kind => Outage::$outage,)+ }
             }
 
-            pub(crate) fn outcome(self) -> Outcome {
+            pub fn outcome(self) -> Outcome {
                 match self { $(Self::$kind => Outcome::$outcome,)+ }
             }
 
-            pub(crate) fn changes(self) -> Changes {
+            pub fn changes(self) -> Changes {
                 match self { $(Self::$kind => Changes::$changes,)+ }
             }
 
@@ -106,7 +106,7 @@ macro_rules! kinds {
                 match self { $(Self::$kind => Repairs::$repairs,)+ }
             }
 
-            pub(crate) fn access(self) -> Access {
+            pub fn access(self) -> Access {
                 match self { $(Self::$kind => Access::$access,)+ }
             }
 

@@ -2,20 +2,16 @@
 //! returns the parameters with all defaults filled in. `quorum` decides whether a change is safe, and
 //! `operations::kinds` plans the steps.
 
-mod relocation;
 mod urls;
 
-pub use relocation::{HostNetwork, MemberUrls};
-pub use urls::{UpdateUrlsParams, listen_urls};
+pub use urls::{MemberUrls, UpdateUrlsParams, listen_urls};
 
-use crate::etcd::settings;
+use crate::etcd::settings::{self, check_raft_timing};
 use crate::etcd::version::Version;
 use crate::ids::{ClusterId, HostId, MemberId};
 use crate::json_u64::JsonU64;
 use crate::names;
-use crate::operations::install::{
-    BinarySource, InstallMember, check_download_url, check_members, check_raft_timing, check_range,
-};
+use crate::operations::install::{BinarySource, InstallMember, check_download_url, check_members, check_range};
 use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

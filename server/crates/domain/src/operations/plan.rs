@@ -2,6 +2,7 @@
 //! executor runs (`operations::effect`), so equal digests mean equal reviewed content.
 
 use super::host_maintenance::RebootRisk;
+use crate::diff::DiffLine;
 use serde::{Deserialize, Serialize};
 
 /// The risk class of an operation, which determines the required role.
@@ -214,29 +215,6 @@ impl From<FlatEffect> for EffectView {
             EffectKind::Record => Self::Record { description: what },
         }
     }
-}
-
-/// A line of a diff.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct DiffLine {
-    /// Same, added or removed.
-    pub change: DiffChange,
-    /// The line without its line ending.
-    pub text: String,
-}
-
-/// The type of a diff line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum DiffChange {
-    /// Unchanged.
-    Same,
-    /// Added.
-    Added,
-    /// Removed.
-    Removed,
 }
 
 /// A confirmation prompt before a step.

@@ -150,8 +150,7 @@ pub fn available_actions(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use LogKind as K;
-    use OperationState as O;
+    use crate::operations::{LogKind as K, OperationState as O};
     use proptest::prelude::*;
 
     fn replay(steps: usize, entries: &[(usize, K)]) -> Result<Progress, String> {

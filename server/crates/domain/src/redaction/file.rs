@@ -5,7 +5,7 @@ use super::command::{self, Next};
 use super::layout::{self, Visibility};
 use super::names::{is_name_char, is_public_name, is_variable, suggests_secret};
 use super::{HIDDEN, is_listed, redact_message};
-use crate::operations::plan::{DiffChange, DiffLine};
+use crate::diff::{DiffChange, DiffLine};
 use std::ops::Range;
 
 /// Returns the visible form of a file. The number of lines is unchanged.

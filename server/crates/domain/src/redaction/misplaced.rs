@@ -3,8 +3,7 @@
 
 use super::names::flag_name;
 use super::{HIDDEN, is_listed};
-use crate::clusters::config::Settings;
-use crate::etcd::settings::{self, Value};
+use crate::etcd::settings::{self, Settings, Value};
 
 /// A shorter value would match parts of other words.
 const MIN_HIDDEN_LENGTH: usize = 4;

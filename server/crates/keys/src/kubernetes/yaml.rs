@@ -130,9 +130,9 @@ mod tests {
     use crate::diff;
     use crate::forms::render;
     use proptest::prelude::*;
+    use quorate_domain::diff::DiffChange;
     use quorate_domain::json_u64::JsonU64;
     use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
-    use quorate_domain::operations::plan::DiffChange;
     use std::fs;
     use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! What must exist on the host before systemd can start a unit, as systemd.exec(5) and systemd.service(5) define it.
 
 use super::{MemberConfig, unit};
-use quorate_domain::monitoring::diagnosis::{NeedKind, UnitNeed};
+use quorate_rules::monitoring::diagnosis::{NeedKind, UnitNeed};
 use std::path::Path;
 
 /// In the order in which they run. A failure of the commands that stop or reload a unit does not prevent its start.

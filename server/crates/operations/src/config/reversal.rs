@@ -9,9 +9,9 @@ use super::resolve::{Context, ResolveError, resolve};
 use super::{ConfigFile, FileRole, MemberConfig, text, unit};
 use crate::service::static_pod::MANIFEST;
 use quorate_domain::clusters::Layout;
-use quorate_domain::operations::revert::Reason;
-use quorate_domain::operations::revert::rule::FileScope;
 use quorate_remote::Host;
+use quorate_rules::operations::revert::Reason;
+use quorate_rules::operations::revert::rule::FileScope;
 use std::collections::BTreeSet;
 
 /// The directories in which an administrator, or `systemctl set-property`, puts units and drop-ins.

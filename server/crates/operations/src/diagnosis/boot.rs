@@ -13,12 +13,12 @@ use crate::inspection::host::{HostInventory, Scope, Subject};
 use crate::service;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::hosts::firewall::{PortAccess, RuleLoss};
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Command, Host};
+use quorate_rules::hosts::firewall::{PortAccess, RuleLoss};
 use std::time::Duration;
 
 const SUBJECTS: [Subject; 4] = [Subject::AUTOSTART, Subject::BOOT_MOUNTS, Subject::ACTIVE_RULES, Subject::SAVED_RULES];

@@ -6,8 +6,8 @@ use crate::inspection::Directories;
 use crate::survivor::{self, DataDirState};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::monitoring::diagnosis::{LogClaim, reports_damaged_database};
 use quorate_remote::{Command, Host};
+use quorate_rules::monitoring::diagnosis::{LogClaim, reports_damaged_database};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);

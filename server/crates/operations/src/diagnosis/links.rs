@@ -7,9 +7,9 @@ use crate::error::CallError;
 use crate::inspection::service;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::monitoring::diagnosis::{LinkFault, LinkLayer};
 use quorate_domain::names::{check_address, split_url, url_host};
 use quorate_remote::{Command, JournalStart};
+use quorate_rules::monitoring::diagnosis::{LinkFault, LinkLayer};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -12,10 +12,10 @@ use crate::turns::join_hosts;
 use futures::future::OptionFuture;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberRole};
-use quorate_domain::monitoring::changes::{
+use quorate_remote::{Host, JournalStart, RemoteError};
+use quorate_rules::monitoring::changes::{
     FactKind, Fingerprint, Health, LOG_PATTERN, Message, Profile, Reading, Topic, messages,
 };
-use quorate_remote::{Host, JournalStart, RemoteError};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;

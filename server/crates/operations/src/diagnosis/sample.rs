@@ -3,7 +3,7 @@
 use super::InspectedMember;
 use crate::inspection::Inspection;
 use crate::membership::sample;
-use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
+use quorate_rules::monitoring::diagnosis::MemberDiagnosis;
 
 /// The members of `membership::sample::context(3, &[])`, stopped and without faults.
 pub(crate) fn stopped_members() -> Vec<InspectedMember> {

@@ -12,9 +12,10 @@ use crate::service;
 use futures::future::join_all;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, Remedy, Repair};
+use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_rules::monitoring::diagnosis::{Cause, Remedy, Repair};
 
 /// The failure causes that do not block a restart, because an operation of this kind creates or removes them itself,
 /// and may encounter them when a step is repeated.

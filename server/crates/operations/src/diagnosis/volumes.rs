@@ -8,12 +8,13 @@ use crate::inspection::Directories;
 use crate::inspection::host::{HostInventory, Scope, Subject};
 use crate::plan::{Plan, StepRole};
 use crate::service;
-use quorate_domain::clusters::baseline::{Baseline, Moment, VolumeChange};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
-use quorate_domain::monitoring::diagnosis::Data;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::Host;
+use quorate_rules::clusters::expected::VolumeChange;
+use quorate_rules::monitoring::baseline::{Baseline, Moment};
+use quorate_rules::monitoring::diagnosis::Data;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -2,7 +2,7 @@
 
 use quorate_domain::HostId;
 use quorate_domain::clusters::Layout;
-use quorate_domain::hosts::task::HostTask;
+use quorate_domain::operations::host_task::HostTask;
 use serde::{Deserialize, Serialize};
 
 /// The cleanup of a removed member's host: stop and disable etcd, and move its data aside.

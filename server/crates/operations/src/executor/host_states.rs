@@ -6,10 +6,11 @@ use crate::error::{CallError, OperationError};
 use crate::inspection::service;
 use crate::membership::MAX_PROMOTION_LAG;
 use quorate_domain::backups::snapshots::SurvivorState;
-use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope, reboot};
+use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::problem::with_subject;
 use quorate_remote::{Command, RemoteError};
+use quorate_rules::clusters::patroni::reboot;
 use std::time::Duration;
 
 const UP_TIMEOUT: Duration = Duration::from_secs(10);

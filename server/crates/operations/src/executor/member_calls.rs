@@ -9,12 +9,12 @@ use crate::error::{CallError, OperationError};
 use crate::observe::{Observation, advertised_target};
 use crate::shutdowns::{self, Schedules};
 use quorate_domain::MemberId;
-use quorate_domain::backups::snapshots::SourceLog;
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::{MemberState, MembershipChange};
 use quorate_domain::clusters::verdict::VerdictState;
 use quorate_domain::problem::with_subject;
 use quorate_etcd::{EtcdError, ListedMember, MemberClient};
+use quorate_rules::backups::snapshots::SourceLog;
 use std::time::{Duration, Instant};
 
 /// The timeout for one request. Adding and removing a member wait for a majority.

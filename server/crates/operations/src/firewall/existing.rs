@@ -4,7 +4,7 @@
 //! there is one, and applies that zone's rejections first.
 
 use ipnet::IpNet;
-use quorate_domain::hosts::firewall::{BLOCKLISTS, Rule, Ruleset};
+use quorate_rules::hosts::firewall::{BLOCKLISTS, Rule, Ruleset};
 use std::net::IpAddr;
 
 #[derive(Default)]

@@ -6,9 +6,10 @@ use crate::context::Planner;
 use crate::effect::ClusterTarget;
 use crate::error::PlanError;
 use futures::future::join_all;
-use quorate_domain::clusters::patroni::placement::{HostLookup, Placement};
-use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope, reboot};
+use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_rules::clusters::patroni::placement::{HostLookup, Placement};
+use quorate_rules::clusters::patroni::reboot;
 use std::collections::BTreeSet;
 
 pub(super) struct PatroniCluster {

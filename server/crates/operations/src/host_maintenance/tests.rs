@@ -1,8 +1,8 @@
 use super::*;
 use crate::kinds::{maintain_host, reboot_hosts};
 use crate::membership::sample;
-use quorate_domain::clusters::patroni::placement::HostLookup;
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
+use quorate_rules::clusters::patroni::placement::HostLookup;
 use serde_json::{from_value, json};
 
 fn survey(size: u8, down: &[u8], accepted: &[RebootRisk]) -> Survey {

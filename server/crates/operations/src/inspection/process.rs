@@ -19,14 +19,14 @@ use command::{command, uses_tls};
 use output::ProcessOutput;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{SurvivorState, WalState};
-use quorate_domain::clusters::config::Settings;
 use quorate_domain::clusters::{ClusterMemberRecord, Layout};
+use quorate_domain::etcd::settings::Settings;
 use quorate_domain::etcd::version::Arch;
-use quorate_domain::monitoring::diagnosis::{
-    ConfigError, Data, EtcdProcess, LIFECYCLE_PATTERN, MemberExit, MemberInspection,
-};
 use quorate_domain::redaction::redact_setting;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
+use quorate_rules::monitoring::diagnosis::{
+    ConfigError, Data, EtcdProcess, LIFECYCLE_PATTERN, MemberExit, MemberInspection,
+};
 use sample::{Sample, logged_settings};
 use std::collections::BTreeMap;
 use std::time::Duration;

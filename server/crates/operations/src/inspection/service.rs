@@ -6,9 +6,9 @@ use crate::service::systemd::Systemd;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::{Layout, UnitState};
-use quorate_domain::monitoring::diagnosis::LogLine;
 use quorate_domain::redaction::redact_message;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
+use quorate_rules::monitoring::diagnosis::LogLine;
 use std::time::Duration;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);

@@ -17,20 +17,19 @@ use crate::plan::{Lane, Plan, Step, Warning};
 use crate::provision::login;
 use crate::steps::ReversibleActions;
 use inspect::{ClusterInspection, InspectedMember};
-use quorate_domain::backups::continuous::RecordingObstacle;
-use quorate_domain::clusters::{
-    ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, capabilities, capability_checks,
-};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
 use quorate_domain::etcd::settings::default_compaction_mode;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::diagnosis::Tuning;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::adopt::AdoptParams;
+use quorate_domain::operations::capabilities::{capabilities, capability_checks};
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, Timestamp};
+use quorate_rules::backups::continuous::RecordingObstacle;
+use quorate_rules::monitoring::diagnosis::Tuning;
 use std::collections::BTreeSet;
 
 const REGISTER_TITLE: &str = "Add the cluster to the console without changing the cluster or its hosts";

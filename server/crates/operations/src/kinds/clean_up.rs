@@ -138,8 +138,8 @@ fn unused_guard(paths: Vec<String>) -> Option<Action> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use quorate_domain::operations::cleanup::Records;
     use quorate_domain::{Timestamp, fixtures};
+    use quorate_rules::operations::cleanup::Records;
 
     fn plan_for(ids: &[&str]) -> Plan {
         let (host, cluster) = (fixtures::host(), fixtures::cluster_record());

@@ -9,7 +9,6 @@ use crate::effect::{ClusterTarget, Effect, MemberTarget};
 use crate::error::PlanError;
 use crate::plan::{Plan, Warning};
 use crate::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
-use quorate_domain::backups::continuous::RecordingObstacle;
 use quorate_domain::clusters::Scheme;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::etcd::version::{IssueSeverity, Version};
@@ -18,6 +17,7 @@ use quorate_domain::names::url_host;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_rules::backups::continuous::RecordingObstacle;
 
 mod steps;
 

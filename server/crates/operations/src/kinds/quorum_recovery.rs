@@ -25,14 +25,15 @@ use crate::steps::binaries::Release;
 use crate::steps::restore::processing_timeout_seconds;
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
-use quorate_domain::backups::good_data::{Catalog, GoodSource};
-use quorate_domain::backups::snapshots::{
-    RecoverySource, RescueParams, Snapshot, SourceLog, SurvivingData, Survivor, SurvivorState, backups_ahead,
-};
+use quorate_domain::backups::good_data::GoodSource;
+use quorate_domain::backups::snapshots::{RecoverySource, Snapshot, SurvivingData, Survivor, SurvivorState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::restored_auth::AuthChoice;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::restore::RescueParams;
+use quorate_rules::backups::good_data::Catalog;
+use quorate_rules::backups::snapshots::{SourceLog, backups_ahead};
 use relocation::Relocation;
 use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
 

@@ -13,7 +13,6 @@ use crate::error::PlanError;
 use crate::membership;
 use crate::plan::{Lane, Plan, Step, Warning};
 use crate::steps::ReversibleActions;
-use quorate_domain::monitoring::diagnosis::Remedy;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
@@ -21,6 +20,7 @@ use quorate_domain::operations::tls::{
     DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due, is_same_name, round_to_days,
 };
 use quorate_domain::pki::{CaSlot, CertificateInfo};
+use quorate_rules::monitoring::diagnosis::Remedy;
 use std::collections::BTreeSet;
 
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {

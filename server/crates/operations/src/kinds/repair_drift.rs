@@ -16,10 +16,10 @@ use crate::service::{self, systemd};
 use crate::steps::files::{self, Ownership};
 use crate::steps::{ReversibleActions, start_marker};
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::monitoring::diagnosis::{Remedy, Repair};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RepairParams;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_rules::monitoring::diagnosis::{Remedy, Repair};
 
 const KIND: OperationKind = OperationKind::RepairDrift;
 
@@ -314,9 +314,10 @@ pub(crate) mod tests {
 
     #[test]
     fn repaired_static_pods_restart_one_at_a_time() {
+        use quorate_domain::Severity;
         use quorate_domain::clusters::{Layout, Manager};
-        use quorate_domain::monitoring::diagnosis::{Cause, CauseKind};
-        use quorate_domain::monitoring::findings::Severity;
+        use quorate_domain::monitoring::diagnosis::CauseKind;
+        use quorate_rules::monitoring::diagnosis::Cause;
         let inspection = inspection(str::to_owned);
         let mut members = crate::diagnosis::sample::stopped_members();
         for member in &mut members {
@@ -344,7 +345,7 @@ pub(crate) mod tests {
         assert!(crate::plan::restarts_members(kind, &plan, records));
         assert!(!crate::plan::restarts_members(kind, &sample_plan(), records));
         let outage = crate::patroni::max_write_outage(kind, &Plan { confirm: Some("demo".into()), ..plan });
-        assert!(matches!(outage, quorate_domain::clusters::patroni::WriteOutage::Seconds(10)));
+        assert!(matches!(outage, quorate_rules::clusters::patroni::WriteOutage::Seconds(10)));
     }
 
     #[test]

@@ -16,14 +16,15 @@ use crate::restoring::{
     smallest_quota, unregistered_host_check, unusable_config_check,
 };
 use crate::service::STOP_TIMEOUT_SECONDS;
-use quorate_domain::backups::good_data::Catalog;
-use quorate_domain::backups::restore_history::RestoreHistory;
-use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
+use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::restored_auth::AuthChoice;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_domain::operations::restore::{RestoreInPlaceParams, RevisionBump};
 use quorate_domain::plural::all_members_stop_text;
+use quorate_rules::backups::good_data::Catalog;
+use quorate_rules::backups::restore_history::RestoreHistory;
 
 const KIND: OperationKind = OperationKind::RestoreInPlace;
 

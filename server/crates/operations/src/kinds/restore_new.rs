@@ -17,13 +17,14 @@ use crate::steps::staging::StagingDir;
 use crate::steps::{ReversibleActions, accounts, binaries};
 use ca::InheritedCa;
 use futures::future::join_all;
-use quorate_domain::backups::snapshots::{RestoreNewParams, RestorePurpose, Snapshot};
+use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::conf::InitialState;
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::restore::{RestoreNewParams, RestorePurpose};
 use std::collections::BTreeMap;
 
 const KIND: OperationKind = OperationKind::RestoreNew;
@@ -343,10 +344,10 @@ pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
     use crate::provision::{ResolvedRelease, Survey};
-    use quorate_domain::backups::snapshots::RevisionBump;
     use quorate_domain::clusters::Scheme;
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::operations::install::InstallMember;
+    use quorate_domain::operations::restore::RevisionBump;
 
     fn plan_with(existing_clusters: &[ClusterRecord]) -> Plan {
         plan_with_edited_inspection(existing_clusters, |_| EtcdutlReleases::new())

@@ -16,11 +16,11 @@ use crate::steps::{ReversibleActions, current_and_legacy_paths, restored_revisio
 use crate::survivor;
 use futures::future::join_all;
 use quorate_bolt::MajorMinor;
-use quorate_domain::backups::snapshots::{RevertRestoreParams, RevisionBump};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::restored_auth::SnapshotAuth;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_domain::operations::restore::{RevertRestoreParams, RevisionBump};
 use quorate_domain::plural::{all_members_stop_text, pluralize};
 use std::cmp::Ordering;
 

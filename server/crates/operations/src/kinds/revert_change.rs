@@ -22,13 +22,14 @@ use crate::provision::login;
 use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use crate::steps::{ReversibleActions, start_marker, start_marker_path};
 use decision::{Decision, Inputs};
-use quorate_domain::clusters::config::quota_bytes;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::operations::revert::rule::Restart;
-use quorate_domain::operations::revert::{Reason, RevertChangeParams};
+use quorate_domain::operations::revert::RevertChangeParams;
+use quorate_rules::clusters::config::quota_bytes;
+use quorate_rules::operations::revert::Reason;
+use quorate_rules::operations::revert::rule::Restart;
 use std::collections::BTreeSet;
 
 const CHECK: &str = "revert";

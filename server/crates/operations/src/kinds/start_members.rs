@@ -10,8 +10,8 @@ use crate::steps::ReversibleActions;
 use crate::{membership, service};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::quorum;
+use quorate_domain::clusters::verdict::HostMaintenance;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::host_maintenance::HostMaintenance;
 use quorate_domain::operations::membership::StartParams;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
@@ -130,7 +130,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::diagnosis::sample;
     use quorate_domain::Timestamp;
-    use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, MemberExit, Remedy};
+    use quorate_domain::monitoring::diagnosis::CauseKind;
+    use quorate_rules::monitoring::diagnosis::{Cause, MemberExit, Remedy};
 
     fn plan_for(names: &[&str], members: &[InspectedMember]) -> Plan {
         let record = membership::sample::context(3, &[]).record;

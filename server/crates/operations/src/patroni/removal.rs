@@ -6,10 +6,11 @@ use crate::error::CallError;
 use crate::plan::{Lane, Plan, Step, Warning, final_members};
 use crate::steps::ReversibleActions;
 use quorate_domain::ClusterId;
-use quorate_domain::clusters::patroni::{PatroniScope, removal};
+use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::acceptance::PATRONI_WAIT;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_rules::clusters::patroni::removal;
 
 /// Allows for a console restart, which starts the wait again, and makes the wait long enough to be cancelled.
 const EXTRA_WAIT_SECONDS: u32 = 600;

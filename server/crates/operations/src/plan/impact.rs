@@ -4,8 +4,8 @@ use super::{Lane, Plan, StepRole};
 use crate::effect::{Action, Condition, Effect, LaneLocation, MemberCall, Run, SpaceCall};
 use crate::service::{self, STOP_TIMEOUT_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::operations::planned_events::{Phase, StepImpact};
 use quorate_domain::operations::{Disruption, OperationKind};
+use quorate_rules::operations::planned_events::{Phase, StepImpact};
 
 impl Plan {
     /// The impact of the step `index` on the cluster with these `members`.

@@ -3,12 +3,13 @@
 use super::FileSet;
 use super::history::{Observation, Process, Scope};
 use crate::diagnosis::InspectedMember;
-use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::changes::{Reading, Topic};
-use quorate_domain::monitoring::findings::{FindingCode, Severity, prevents_proof};
+use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::{OperationKind, Replaces};
+use quorate_domain::{Severity, Timestamp};
+use quorate_rules::monitoring::changes::{Reading, Topic};
+use quorate_rules::monitoring::findings::prevents_proof;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 

@@ -6,9 +6,10 @@
 use crate::route;
 use futures::future::join_all;
 use quorate_domain::clusters::ConnectionMode;
-use quorate_domain::hosts::{HostSummary, PortReachability, preflight};
+use quorate_domain::hosts::{HostSummary, PortReachability};
 use quorate_domain::operations::install::InstallParams;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::preflight;
 use quorate_remote::{Host, RemoteError, firewall, ports};
 use std::io;
 use std::sync::Arc;

@@ -11,12 +11,13 @@ use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::steps::ReversibleActions;
 use current::CurrentAuth;
 use quorate_domain::SecretId;
-use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
+use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::auth::{CONSOLE_USER, EtcdUser};
 use quorate_domain::etcd::restored_auth::{AuthChoice, AuthState, SnapshotAuth, restore_warnings};
 use quorate_domain::operations::acceptance::{EARLIER_USERS, OPEN_ACCESS};
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::restore::RestoreNewParams;
 use quorate_etcd::{Access, stored_auth};
 use std::collections::BTreeSet;
 

@@ -16,10 +16,11 @@ use crate::survivor::{self, DataDirState};
 use crate::upgrade_clients::v2_files;
 use futures::future::join_all;
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, SurvivingData, Survivor, WalCommit};
+use quorate_domain::backups::snapshots::{Snapshot, SurvivingData, Survivor, WalCommit};
 use quorate_domain::etcd::settings::is_true;
 use quorate_domain::operations::acceptance::V2_KEYS;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::restore::RevisionBump;
 use quorate_remote::Command;
 
 /// Fixed, because the size of a running member's data changes between the review and the start.

@@ -5,11 +5,11 @@ use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::CallError;
 use futures::future::join_all;
-use quorate_domain::backups::snapshots::RevisionBump;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::KUBERNETES_PREFIX;
 use quorate_domain::operations::acceptance::NO_BUMP;
 use quorate_domain::operations::plan::Check;
+use quorate_domain::operations::restore::RevisionBump;
 use quorate_etcd::{Range, RangeEnd};
 use std::time::Duration;
 

@@ -5,9 +5,9 @@ use crate::config::MemberConfig;
 use crate::diagnosis::InspectedMember;
 use crate::proven::FileSet;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::config::Settings;
-use quorate_domain::monitoring::diagnosis::EtcdProcess;
-use quorate_domain::operations::revert::access::{widened_directives, widened_settings};
+use quorate_domain::etcd::settings::Settings;
+use quorate_rules::monitoring::diagnosis::EtcdProcess;
+use quorate_rules::operations::revert::access::{widened_directives, widened_settings};
 use std::collections::BTreeMap;
 
 const WORLD_READABLE: u32 = 0o004;

@@ -5,9 +5,9 @@ use quorate_domain::backups::continuous::{ChangeRange, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::{ClusterRecord, MemberView};
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
+use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
 };

@@ -17,7 +17,7 @@ const ENTRIES_PER_QUERY: i64 = 20_000;
 /// Long searches take turns, so that together they occupy one reader connection and one core.
 static LONG_SEARCH: Mutex<()> = Mutex::const_new(());
 
-/// A reader with key rules or hidden clusters. [`quorate_domain::audit::Content`] and an entry's subject decide what
+/// A reader with key rules or hidden clusters. [`quorate_rules::audit::Content`] and an entry's subject decide what
 /// the reader sees. Hashes are hidden too, because they could confirm a guess of the hidden content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRedaction {

@@ -5,8 +5,8 @@ use crate::database::cells::RowExt;
 use crate::database::tx::RowReader;
 use crate::{Result, Store};
 use quorate_domain::Timestamp;
-use quorate_domain::backups::console_backup::ActivityMark;
-use quorate_domain::backups::protection::Asset;
+use quorate_rules::backups::console_backup::ActivityMark;
+use quorate_rules::backups::protection::Asset;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 

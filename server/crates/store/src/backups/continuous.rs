@@ -7,10 +7,11 @@ pub(crate) use ranges::RangeCache;
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
-use quorate_domain::backups::continuous::{BaseSnapshot, MinuteActivity, RecorderState, SegmentInfo};
+use quorate_domain::backups::continuous::MinuteActivity;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Timestamp, VaultId};
+use quorate_rules::backups::continuous::{BaseSnapshot, RecorderState, SegmentInfo};
 use sqlx::sqlite::SqliteRow;
 use std::collections::HashMap;
 

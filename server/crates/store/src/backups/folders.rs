@@ -5,8 +5,9 @@ use crate::database::tx::RowReader;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, Tx};
-use quorate_domain::backups::snapshots::{CountedSnapshot, RetentionHold, SnapshotFolders};
+use quorate_domain::backups::snapshots::RetentionHold;
 use quorate_domain::{ClusterId, SnapshotId};
+use quorate_rules::backups::snapshots::{CountedSnapshot, SnapshotFolders};
 use secrecy::{ExposeSecret, SecretString};
 use std::collections::BTreeSet;
 

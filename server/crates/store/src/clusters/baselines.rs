@@ -5,7 +5,7 @@ use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::clusters::baseline::{Baseline, Moment};
+use quorate_rules::monitoring::baseline::{Baseline, Moment};
 
 fn bind_key(query: Query, member: &ClusterMemberRecord, moment: Moment) -> Query {
     let host = member.host.as_ref().map(HostId::as_str);

@@ -6,10 +6,9 @@ use crate::operations::state_from_row;
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::EncryptionContext;
 use crate::{Result, Store, StoreError, Tx, settings};
-use quorate_domain::clusters::baseline::VolumeChange;
-use quorate_domain::clusters::expected::{Expected, OwnDeletion, OwnOperation, RestoredSnapshot};
 use quorate_domain::operations::{OperationKind, Replaces};
 use quorate_domain::{ClusterId, SnapshotId, Timestamp};
+use quorate_rules::clusters::expected::{Expected, OwnDeletion, OwnOperation, RestoredSnapshot, VolumeChange};
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::SqlitePool;
 

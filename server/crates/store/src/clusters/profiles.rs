@@ -3,9 +3,9 @@
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store, Tx};
-use quorate_domain::monitoring::changes::Profile;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{ClusterId, OperationId, Timestamp};
+use quorate_rules::monitoring::changes::Profile;
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 

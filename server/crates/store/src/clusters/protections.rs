@@ -4,7 +4,7 @@ use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use quorate_domain::ClusterId;
-use quorate_domain::monitoring::findings::Protections;
+use quorate_rules::monitoring::findings::Protections;
 use std::collections::HashMap;
 
 const READ_ACTION: &str = "reading the protections of clusters";

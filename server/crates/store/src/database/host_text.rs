@@ -6,7 +6,7 @@ use crate::database::columns::{Column, stored_column};
 use crate::database::tx::RowReader;
 use crate::operations::private_plans::{edit_json, redact_plan_files};
 use crate::{Result, Store, StoreError, Tx};
-use quorate_domain::operations::plan::DiffLine;
+use quorate_domain::diff::DiffLine;
 use quorate_domain::redaction::{HIDDEN, RedactedChange, redact_file, redact_message};
 use serde_json::{Value, json};
 use sqlx::Executor;

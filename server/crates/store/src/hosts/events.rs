@@ -6,7 +6,7 @@
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
-use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
+use quorate_domain::operations::host_history::{HistoryCursor, HostEvent, HostEventKind};
 use quorate_domain::{ClusterVisibility, HostId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 

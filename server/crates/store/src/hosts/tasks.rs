@@ -5,7 +5,7 @@ use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::hosts::task::HostTask;
+use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::{ClusterId, HostId, HostTaskId};
 use sqlx::sqlite::SqliteRow;
 

@@ -4,7 +4,8 @@
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
-use quorate_domain::keys::{Key, KeyRule, KeySettings};
+use quorate_domain::auth::key_rules::{KeyRule, KeySettings};
+use quorate_domain::keys::Key;
 use quorate_domain::{ClusterId, UserId};
 use sqlx::sqlite::SqliteRow;
 

@@ -8,8 +8,8 @@ use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, Tx};
 use hmac::{Hmac, KeyInit, Mac};
-use quorate_domain::keys::OwnWrite;
 use quorate_domain::{ClusterId, OperationId, Timestamp};
+use quorate_rules::keys::OwnWrite;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 

@@ -5,9 +5,9 @@ use super::{OperationRow, READ_ACTION, operation_from_row, select, state_from_ro
 use crate::database::cells::{self, RowExt};
 use crate::database::tx::{Query, RowReader};
 use crate::{Result, Store};
-use quorate_domain::backups::restore_history::{PastRestore, RestoreHistory};
 use quorate_domain::operations::{LogEntry, OperationKind, OperationSummary, Replaces};
 use quorate_domain::{ClusterId, ClusterVisibility, HostId, OperationId, Timestamp};
+use quorate_rules::backups::restore_history::{PastRestore, RestoreHistory};
 use sqlx::sqlite::SqliteRow;
 
 macro_rules! select_summaries {

@@ -2,7 +2,8 @@
 
 use crate::support::{Fixture, audit, database_at_schema, migrated_store, open};
 use quorate_domain::audit::{AuditFilter, AuditFinding, AuditOutcome};
-use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::auth::key_rules::KeyRule;
+use quorate_domain::keys::Key;
 use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, Timestamp};
 use quorate_store::{AuditCursor, AuditRedaction, NewAuditEntry, Store};
 use sqlx::{Connection, SqliteConnection};

@@ -1,7 +1,7 @@
 //! Host history: events and operations in one ordered, paged list.
 
 use crate::support::{Fixture, cluster, cluster_id, operation, operation_id};
-use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
+use quorate_domain::operations::host_history::{HistoryCursor, HostEvent, HostEventKind};
 use quorate_domain::operations::{LogKind, OperationState};
 use quorate_domain::{ClusterVisibility, HostId, Timestamp};
 use quorate_store::{EVENT_RETENTION_DAYS, NewHostEvent, NewOperation, PruneCounts};

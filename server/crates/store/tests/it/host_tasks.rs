@@ -1,8 +1,8 @@
 //! Host tasks: creation, problems, completion and automatic deletion.
 
 use crate::support::{Fixture, assert_not_found, cluster, cluster_id, host_id, operation, operation_id};
-use quorate_domain::hosts::task::HostTask;
 use quorate_domain::operations::LogKind;
+use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::{HostTaskId, Timestamp};
 use quorate_store::NewOperation;
 

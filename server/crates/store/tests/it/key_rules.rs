@@ -1,7 +1,8 @@
 //! Users' key rules and clusters' key settings.
 
 use crate::support::{Fixture, assert_not_found, cluster, cluster_id, user};
-use quorate_domain::keys::{Key, KeyRule, KeySettings};
+use quorate_domain::auth::key_rules::{KeyRule, KeySettings};
+use quorate_domain::keys::Key;
 
 fn key_rule(prefix: &[u8]) -> KeyRule {
     let cluster = Some(cluster_id("demo"));

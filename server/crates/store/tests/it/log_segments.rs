@@ -3,9 +3,9 @@
 use crate::snapshots::{fixture_with_vault, good_snapshot};
 use crate::support::cluster_id;
 use quorate_domain::Timestamp;
-use quorate_domain::backups::continuous::{BaseSnapshot, SegmentInfo};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::ids::TimelineId;
+use quorate_rules::backups::continuous::{BaseSnapshot, SegmentInfo};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;

@@ -4,14 +4,14 @@ use crate::support::{database_at_schema, migrated_store, open, raw};
 use quorate_domain::auth::users::UserKind;
 use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotState};
 use quorate_domain::clusters::Layout;
-use quorate_domain::clusters::expected::RestoredSnapshot;
 use quorate_domain::hosts::Contact;
-use quorate_domain::hosts::history::HistoryCursor;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::changes::{Fact, FactKind, Health, Reading, Topic};
 use quorate_domain::operations::OperationState;
+use quorate_domain::operations::host_history::HistoryCursor;
 use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::{ClusterVisibility, Role, Timestamp, fixtures};
+use quorate_rules::clusters::expected::RestoredSnapshot;
+use quorate_rules::monitoring::changes::{Fact, FactKind, Health, Reading, Topic};
 use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, StagedBackup, Store, StoreError, VaultRow};
 use sqlx::Connection;
 

@@ -1,7 +1,8 @@
 //! Cluster roles, second factors and session lists.
 
 use crate::support::{Fixture, assert_not_found, cluster, cluster_id, open, operation, raw, session, user};
-use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::auth::key_rules::KeyRule;
+use quorate_domain::keys::Key;
 use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, Timestamp};
 use quorate_store::{DATABASE_FILE, RoleInheritance, SessionRow, StoreError, UserRow};
 use secrecy::{ExposeSecret, SecretString};

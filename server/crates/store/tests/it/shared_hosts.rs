@@ -2,7 +2,7 @@
 
 use crate::support::{Fixture, cluster, cluster_id, operation};
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::hosts::task::HostTask;
+use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::{HostId, Timestamp};
 use quorate_store::{NewOperation, StoreError};
 

@@ -7,7 +7,7 @@ use crate::error::CoreError;
 use bytes::Bytes;
 use quorate_backup_storage::{ContentKind, Vault as Storage, VaultEntry, VaultError};
 use quorate_domain::VaultId;
-use quorate_domain::backups::continuous::SegmentInfo;
+use quorate_rules::backups::continuous::SegmentInfo;
 use std::convert::Infallible;
 use tokio::time::Instant;
 

@@ -2,8 +2,8 @@
 
 use quorate_backup_storage::{Vault as Storage, VaultEntry, VaultError};
 use quorate_domain::Timestamp;
-use quorate_domain::backups::continuous::SegmentInfo;
 use quorate_domain::ids::TimelineId;
+use quorate_rules::backups::continuous::SegmentInfo;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
 

@@ -5,13 +5,12 @@ use crate::audit::AuditDraft;
 use crate::backups::Backups;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
-use quorate_domain::backups::continuous::{
-    DEFAULT_MAX_LOG_MIB, DEFAULT_RETENTION_HOURS, RecorderState, RecordingObstacle,
-};
+use quorate_domain::backups::continuous::DEFAULT_RETENTION_HOURS;
 use quorate_domain::backups::snapshots::{Snapshot, StoragePurpose};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::KUBERNETES_PREFIX;
 use quorate_domain::operations::OperationKind;
+use quorate_rules::backups::continuous::{DEFAULT_MAX_LOG_MIB, RecorderState, RecordingObstacle};
 use quorate_store::ContinuousBackupRow;
 use std::time::Duration;
 use tokio::time::sleep;

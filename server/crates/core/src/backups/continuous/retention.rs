@@ -8,14 +8,14 @@ use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use futures::future::try_join_all;
 use quorate_backup_storage::Vault as Storage;
-use quorate_domain::backups::before_loss::last_before_each;
-use quorate_domain::backups::continuous::{
-    BaseSnapshot, SegmentInfo, counted_base_bytes, expired_base_count, log_size_limit,
-};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::ids::TimelineId;
-use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, VaultId};
+use quorate_rules::backups::before_loss::last_before_each;
+use quorate_rules::backups::continuous::{
+    BaseSnapshot, SegmentInfo, counted_base_bytes, expired_base_count, log_size_limit,
+};
+use quorate_rules::unattended::Work;
 use quorate_store::ContinuousBackupRow;
 
 /// Lower than the limit for reads, because the retention of many clusters can run at once.

@@ -12,7 +12,7 @@ use quorate_domain::VaultId;
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::backups::console_backup::ConsoleBackup;
 use quorate_domain::backups::snapshots::{ARCHIVED_ERROR, Snapshot, SnapshotState};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_store::SnapshotFilter;
 use std::collections::HashMap;
 

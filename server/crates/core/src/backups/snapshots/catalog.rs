@@ -13,7 +13,7 @@ use crate::permit::{Permit, act};
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, StorageScan, Vault};
-use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{ClusterId, Problem, VaultId};
 use quorate_store::SnapshotFilter;
 use std::collections::{HashMap, HashSet};

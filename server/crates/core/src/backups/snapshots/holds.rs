@@ -5,11 +5,10 @@ use crate::audit::AuditDraft;
 use crate::backups::Backups;
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
-use quorate_domain::backups::snapshots::{
-    FolderCounts, Keep, RetentionHold, Snapshot, SnapshotFolders, SnapshotState, kept_snapshots, update_holds,
-};
+use quorate_domain::backups::snapshots::{FolderCounts, RetentionHold, Snapshot, SnapshotState};
 use quorate_domain::keys::Key;
 use quorate_domain::{Action, ClusterId, SnapshotId};
+use quorate_rules::backups::snapshots::{Keep, SnapshotFolders, kept_snapshots, update_holds};
 use quorate_store::{SnapshotFilter, Tx};
 use std::collections::BTreeMap;
 

@@ -6,8 +6,8 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::snapshots::{
     BackupFacts, BackupHealth, NewDrill, NewSchedule, Schedule, Snapshot, VaultLocation, default_drill_cron,
 };
-use quorate_domain::clusters::readiness::{Storage, StoragePlace};
 use quorate_domain::{ClusterId, VaultId};
+use quorate_rules::monitoring::readiness::{Storage, StoragePlace};
 use std::collections::{HashMap, HashSet};
 
 pub(crate) struct BackupReadiness {

@@ -9,8 +9,8 @@ use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
 const VERIFYING_MESSAGE: &str = "Verification in progress; if this status persists, verify the snapshot again";

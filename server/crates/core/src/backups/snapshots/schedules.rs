@@ -9,14 +9,14 @@ use crate::backups::Backups;
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::permit::{Permit, act};
-use quorate_domain::backups::before_loss::always_kept;
 use quorate_domain::backups::snapshots::{
-    NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
-    StoragePurpose, expired_snapshots,
+    NewSchedule, NextRun, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState, StoragePurpose,
 };
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::unattended::Work;
 use quorate_domain::{Problem, ScheduleId, SnapshotId, Timestamp, VaultId};
+use quorate_rules::backups::before_loss::always_kept;
+use quorate_rules::backups::snapshots::{RetentionCandidate, expired_snapshots};
+use quorate_rules::unattended::Work;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

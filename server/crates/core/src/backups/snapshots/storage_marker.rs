@@ -8,9 +8,9 @@ use crate::backups::continuous::StorageListing;
 use crate::backups::storage::{describe_location, storage_error_to_problem};
 use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultError};
-use quorate_domain::backups::continuous::BaseSnapshot;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState, Vault, VaultLocation};
 use quorate_domain::{Problem, ProblemKind, VaultId};
+use quorate_rules::backups::continuous::BaseSnapshot;
 use quorate_store::{SnapshotFilter, Tx};
 
 /// The number of recent good snapshots whose manifests are checked if the marker file is missing.

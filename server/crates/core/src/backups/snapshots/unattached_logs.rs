@@ -9,14 +9,13 @@ use crate::backups::storage::storage_error_to_problem;
 use crate::error::CoreError;
 use crate::permit::{Permit, act, scope_of};
 use futures::future::try_join_all;
-use quorate_domain::backups::continuous::{
-    BaseSnapshot, DEFAULT_RETENTION_HOURS, UnattachedLog, expendable_bases, found_log, log_expiry,
-};
+use quorate_domain::backups::continuous::{DEFAULT_RETENTION_HOURS, UnattachedLog};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::plural::format_bytes;
-use quorate_domain::unattended::Work;
 use quorate_domain::{ClusterId, Scope, Timestamp, VaultId};
+use quorate_rules::backups::continuous::{BaseSnapshot, expendable_bases, found_log, log_expiry};
+use quorate_rules::unattended::Work;
 use quorate_store::{SnapshotFilter, StoreError, Tx};
 use std::collections::{BTreeMap, BTreeSet};
 

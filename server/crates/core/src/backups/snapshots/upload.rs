@@ -15,8 +15,8 @@ use quorate_backup_storage::{
     names, unpack,
 };
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, StoragePurpose, Vault};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Scope, SnapshotId, VaultId};
 use quorate_store::VaultRow;
 use std::fs::File;

@@ -3,9 +3,9 @@
 use super::leased::LeasedRanges;
 use super::reading;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::expected::{Census, DataReading, Expected, Observed};
 use quorate_etcd::pager::KeyRange;
 use quorate_etcd::{EtcdError, MemberClient};
+use quorate_rules::clusters::expected::{Census, DataReading, Expected, Observed};
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -2,13 +2,13 @@
 
 use super::leased::LeasedRanges;
 use quorate_domain::Timestamp;
-use quorate_domain::clusters::expected::{Census, DataReading, Expected, RaftLog, Witness};
 use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
 use quorate_etcd::pager::{KeyRange, PageSize, RangePager};
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd};
 use quorate_keys::VisibleKeys;
+use quorate_rules::clusters::expected::{Census, DataReading, Expected, RaftLog, Witness};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

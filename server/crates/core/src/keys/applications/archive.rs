@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use quorate_domain::clusters::applications::ApplicationDownload;
-use quorate_domain::clusters::applications::download::Download;
+use quorate_rules::clusters::applications::Download;
 use std::io;
 use tar::{EntryType, Header};
 

@@ -5,12 +5,13 @@ use super::walk::{Source, Version};
 use crate::error::CoreError;
 use crate::keys::edit::read::{meta_of, to_api_revision};
 use crate::keys::{Keys, run_blocking};
-use quorate_domain::backups::continuous::SegmentInfo;
 use quorate_domain::ids::TimelineId;
-use quorate_domain::keys::{ChangeOrigin, Key, KeyVersion, RevisionClock, WritePeriod, change_origin};
+use quorate_domain::keys::{ChangeOrigin, Key, KeyVersion};
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_etcd::Pair;
 use quorate_keys::{change_summary, forms};
+use quorate_rules::backups::continuous::SegmentInfo;
+use quorate_rules::keys::{RevisionClock, WritePeriod, change_origin};
 
 const PREVIEW_CHARS: usize = 2048;
 

@@ -7,12 +7,12 @@ use crate::live::{Load, PeerReading};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, MemberView, is_local_url};
 use quorate_domain::monitoring::activity::MemberActivity;
-use quorate_domain::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_operations::inspection::service;
 use quorate_operations::service::static_pod::MANIFEST;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
+use quorate_rules::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -9,8 +9,8 @@ use crate::audit::AuditDraft;
 use crate::error::{CoreError, chain};
 use crate::operations::Operations;
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{ClusterEventKind, ClusterRecord};
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::approval::{
     DISABLE_RULE_REQUEST_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason,
 };

@@ -9,8 +9,8 @@ use quorate_domain::backups::snapshots::{
     BackupHealth, Drill, Encryption, Manifest, NewDrill, NewSchedule, NewVault, Retention, Schedule, Snapshot,
     SnapshotOrigin, SnapshotState, Vault, VaultLocation,
 };
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, DrillId, OperationId, Problem, ScheduleId, SnapshotId, Timestamp, VaultId};
 use quorate_etcd::MemberClient;

@@ -5,8 +5,9 @@
 //! cluster.
 
 use super::{Action, Role, Scope, allows};
+use crate::auth::key_rules::{self, KeyRule};
 use crate::ids::ClusterId;
-use crate::keys::{self, Key, KeyRule};
+use crate::keys::Key;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -159,16 +160,15 @@ impl Rights {
                 let token = self.token.as_ref().map(TokenScope::console_role);
                 allows(self.role, action) && token_allows(token, Some(self.role), action)
             }
-            Scope::Cluster(cluster) => {
-                self.allows_in(action, cluster, |role| keys::allows_any_key(role, &self.key_rules, action, cluster))
-            }
+            Scope::Cluster(cluster) => self
+                .allows_in(action, cluster, |role| key_rules::allows_any_key(role, &self.key_rules, action, cluster)),
             Scope::Keys(cluster, key) => self.allows_key(action, cluster, key),
         }
     }
 
     /// Whether `action` is allowed on every key in `cluster` that starts with `key`.
     pub fn allows_key(&self, action: Action, cluster: &ClusterId, key: &[u8]) -> bool {
-        self.allows_in(action, cluster, |role| keys::allows_prefix(role, &self.key_rules, action, cluster, key))
+        self.allows_in(action, cluster, |role| key_rules::allows_prefix(role, &self.key_rules, action, cluster, key))
     }
 
     /// Whether `action` is allowed in `cluster`. `owner_allows` evaluates the owner's role in that cluster.
@@ -249,7 +249,7 @@ impl Rights {
         match self.owner_role_in(cluster) {
             _ if self.lock_scope_excludes(action) => Some(Vec::new()),
             Some(role) if token_allows(self.token.as_ref().map(|token| token.role), Some(role), action) => {
-                keys::allowed_prefixes(role, &self.key_rules, action, cluster)
+                key_rules::allowed_prefixes(role, &self.key_rules, action, cluster)
             }
             _ => Some(Vec::new()),
         }

@@ -75,17 +75,7 @@ impl FolderCounter {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-
-    /// Counts a keyspace that has so many keys under each prefix.
-    pub(crate) fn folder_counts(prefixes: &[(impl AsRef<str>, u64)]) -> FolderCounts {
-        let keys =
-            prefixes.iter().flat_map(|(prefix, keys)| (0..*keys).map(move |n| format!("{}{n}", prefix.as_ref())));
-        let mut counter = FolderCounter::default();
-        for key in keys.collect::<std::collections::BTreeSet<_>>() {
-            counter.add(key.as_bytes());
-        }
-        counter.finish()
-    }
+    use crate::fixtures::folder_counts;
 
     #[test]
     fn folder_counts_cover_interleaved_folders_but_no_overlong_name() {

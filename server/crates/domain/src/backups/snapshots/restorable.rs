@@ -56,6 +56,18 @@ impl Snapshot {
     }
 }
 
+/// The snapshot that `latest` means. If the newest one was taken after a loss, the error has it and the last one from
+/// before. `snapshots` are sorted newest first.
+pub fn latest(snapshots: &[Snapshot]) -> Result<Option<&Snapshot>, [&Snapshot; 2]> {
+    let mut candidates = snapshots.iter().filter(|snapshot| snapshot.can_be_latest());
+    let Some(newest) = candidates.next() else { return Ok(None) };
+
+    match candidates.find(|older| newest.after_loss && !older.after_loss) {
+        Some(before) => Err([newest, before]),
+        None => Ok(Some(newest)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

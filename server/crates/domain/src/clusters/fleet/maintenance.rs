@@ -3,10 +3,9 @@
 
 use crate::ids::UserId;
 use crate::problem::FieldError;
-use crate::time::Timestamp;
+use crate::time::{DAY_MILLIS, Timestamp};
 use serde::{Deserialize, Serialize};
 
-const DAY_MILLIS: i64 = 86_400_000;
 /// The maximum duration of a maintenance window. A longer window is likely to be forgotten.
 const MAX_DURATION_DAYS: i64 = 30;
 const MAX_DAYS_AHEAD: i64 = 90;

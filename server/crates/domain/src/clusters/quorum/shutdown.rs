@@ -70,8 +70,8 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use super::MembershipChange::{MoveLeader, Remove, Restart};
     use super::*;
+    use crate::clusters::quorum::change::MembershipChange::{MoveLeader, Remove, Restart};
     use crate::fixtures::cluster_with_voters;
 
     /// The host of member 2 shuts down.

@@ -77,12 +77,12 @@ pub fn is_true(value: &str) -> bool {
 }
 
 /// The entries of a `feature-gates` value.
-pub(super) fn parse_gates(value: &str) -> BTreeMap<String, bool> {
+pub fn parse_gates(value: &str) -> BTreeMap<String, bool> {
     let entries = value.split(',').filter_map(|item| item.split_once('='));
     entries.map(|(name, on)| (name.trim().to_owned(), is_true(on.trim()))).collect()
 }
 
-pub(crate) fn duration_nanos(duration: &str) -> Option<f64> {
+pub fn duration_nanos(duration: &str) -> Option<f64> {
     if duration == "0" {
         return Some(0.0);
     }

@@ -2,9 +2,8 @@
 
 use super::address_column::{Certainty, certainty, normalize};
 use super::{HostList, new_host};
-use crate::clusters::fleet::normalize_labels;
 use crate::hosts::NewHost;
-use crate::names::SshTarget;
+use crate::names::{SshTarget, normalize_labels};
 use crate::reading::Reading;
 use std::cmp::Reverse;
 use std::net::IpAddr;

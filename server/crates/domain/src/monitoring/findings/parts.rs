@@ -1,15 +1,16 @@
 //! The parts of a finding: what is wrong, what to do, and the lines of evidence. `Finding::evidence` is derived from them.
 
-use super::{Finding, FindingCode, Silence, patroni};
+use super::{Finding, FindingCode, FindingCode as Code, Silence};
 use crate::Timestamp;
-use crate::keys::{Key, NamesKeys};
+use crate::auth::private::NamesKeys;
+use crate::keys::Key;
 use crate::monitoring::diagnosis::CauseKind;
 use crate::plural::join_with_and;
 use crate::redaction::HIDDEN;
 use serde::{Deserialize, Serialize};
 
 /// The banner shows the summary, and must fit on a phone.
-pub(super) const MAX_SUMMARY_WORDS: usize = 45;
+pub const MAX_SUMMARY_WORDS: usize = 45;
 
 /// With more lines, the banner's button is below the edge of a phone's screen.
 const MAX_OPEN_DETAILS: usize = 3;
@@ -34,7 +35,7 @@ pub struct Detail {
 }
 
 impl Detail {
-    pub(super) fn about(member: &str, text: impl Into<String>) -> Self {
+    pub fn about(member: &str, text: impl Into<String>) -> Self {
         Self { members: vec![member.to_owned()], text: text.into(), ..Self::default() }
     }
 
@@ -110,13 +111,13 @@ impl Finding {
         format!("{}. {}", self.heading(), self.impact).trim_end_matches(['.', ' ']).to_owned()
     }
 
-    pub(super) fn derive_evidence(&mut self) {
+    pub fn derive_evidence(&mut self) {
         let details: Vec<String> = self.details.iter().map(Detail::sentence).collect();
         let parts = [&self.problem, &self.impact, &self.advice].into_iter().chain(&details);
         self.evidence = join(parts.map(String::as_str));
     }
 
-    pub(super) fn with_impact(mut self, impact: &str) -> Self {
+    pub fn with_impact(mut self, impact: &str) -> Self {
         impact.clone_into(&mut self.impact);
         self.derive_evidence();
         self
@@ -129,31 +130,31 @@ impl Finding {
     }
 
     /// Adds to what is wrong.
-    pub(super) fn explain(&mut self, sentence: &str) {
+    pub fn explain(&mut self, sentence: &str) {
         self.problem = join([&*self.problem, sentence]);
         self.derive_evidence();
     }
 
     /// Adds to what to do.
-    pub(super) fn advise(&mut self, sentence: &str) {
+    pub fn advise(&mut self, sentence: &str) {
         self.advice = join([&*self.advice, sentence]);
         self.derive_evidence();
     }
 
     /// Says more exactly what is wrong. The earlier text becomes evidence.
-    pub(super) fn restate(&mut self, problem: &str) {
+    pub fn restate(&mut self, problem: &str) {
         let earlier = std::mem::replace(&mut self.problem, problem.to_owned());
         self.add_sentence(&earlier);
     }
 
     /// Gives more urgent advice. The earlier advice becomes evidence.
-    pub(super) fn advise_first(&mut self, advice: &str) {
+    pub fn advise_first(&mut self, advice: &str) {
         let earlier = std::mem::replace(&mut self.advice, advice.to_owned());
         self.add_sentence(&earlier);
     }
 
     /// Moves the later sentences of a long summary to the evidence.
-    pub(super) fn shorten(&mut self) {
+    pub fn shorten(&mut self) {
         let position = self.open_details();
         while self.summary().split(' ').count() > MAX_SUMMARY_WORDS
             && let Some(text) = pop_sentence(&mut self.advice).or_else(|| pop_sentence(&mut self.problem))
@@ -170,12 +171,12 @@ impl Finding {
     }
 
     /// Adds a line of evidence.
-    pub(crate) fn add_sentence(&mut self, sentence: &str) {
+    pub fn add_sentence(&mut self, sentence: &str) {
         self.add_detail(Detail { text: sentence.to_owned(), ..Detail::default() });
     }
 
     /// Members with the same evidence share a line.
-    pub(super) fn add_detail(&mut self, detail: Detail) {
+    pub fn add_detail(&mut self, detail: Detail) {
         match self.details.iter_mut().find(|known| known.text == detail.text) {
             Some(known) => {
                 known.members.extend(detail.members);
@@ -188,7 +189,7 @@ impl Finding {
     }
 
     /// Takes over the problem and the advice of a finding that explains this one.
-    pub(super) fn add_explanation(&mut self, other: &Self) {
+    pub fn add_explanation(&mut self, other: &Self) {
         if self.cause == Some(CauseKind::Unknown) {
             self.problem.clear();
         }
@@ -203,7 +204,7 @@ impl Finding {
     }
 
     /// Returns the text for a key name. A name that is written any other way cannot be hidden.
-    pub(super) fn quote(&mut self, key: &Key) -> String {
+    pub fn quote(&mut self, key: &Key) -> String {
         self.keys.push(key.clone());
         format!("“{key}”")
     }
@@ -213,7 +214,7 @@ impl Finding {
         self.hide_quoted_keys(&is_visible);
         hide_subject(self.code, &mut self.subject, &is_visible);
         if !is_visible(&Key::default()) {
-            patroni::hide_affected(self);
+            hide_affected(self);
         }
     }
 
@@ -254,15 +255,34 @@ impl NamesKeys for Silence {
 }
 
 fn hide_subject(code: FindingCode, subject: &mut String, is_visible: &dyn Fn(&Key) -> bool) {
-    if patroni::has_prefix_as_subject(code) && !is_visible(&Key::raw(subject)) {
+    if has_prefix_as_subject(code) && !is_visible(&Key::raw(subject)) {
         HIDDEN.clone_into(subject);
     }
+}
+
+pub const AFFECTED: &str = "Patroni affected: ";
+
+pub const AT_RISK: &str = "Patroni at risk: ";
+
+pub const ALL_NAMES: &str = "Patroni clusters: ";
+
+pub(super) fn has_prefix_as_subject(code: Code) -> bool {
+    matches!(code, Code::PatroniLeaderLost | Code::PatroniReplicaLost | Code::PatroniPaused)
+}
+
+/// Removes the names of the Patroni clusters that a finding affects. A stored alert has them only as text.
+pub(super) fn hide_affected(finding: &mut Finding) {
+    let end_of = |label: &str| Some(finding.impact.find(label)? + label.len());
+    let Some(start) = end_of(AFFECTED).or_else(|| end_of(AT_RISK)) else { return };
+    finding.impact.replace_range(start.., &format!("{HIDDEN}."));
+    finding.details.retain(|detail| !detail.text.starts_with(ALL_NAMES));
+    finding.derive_evidence();
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::monitoring::findings::Severity;
+    use crate::Severity;
 
     fn member_down() -> Finding {
         let finding = Finding::new(FindingCode::MemberDown, Severity::Warning, "db2 is down.").with_subject("db2");

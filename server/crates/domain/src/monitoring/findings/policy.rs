@@ -21,18 +21,18 @@ pub enum Input {
 pub struct Policy {
     pub input: Input,
     /// How long the finding must last before its alert fires.
-    pub(super) fire_seconds: u64,
+    pub fire_seconds: u64,
     /// How long the finding must be absent before its alert resolves.
-    pub(super) resolve_seconds: u64,
+    pub resolve_seconds: u64,
     /// The code whose alert this finding shares, for the same subject.
     pub(super) incident: Option<Code>,
     /// The worst code of its incident, which notifies even if the incident's alert is firing.
-    pub(super) escalates: bool,
+    pub escalates: bool,
     /// Findings that take this one's evidence, instead of being listed beside it.
-    pub(super) explains: &'static [Code],
-    pub(super) hidden_by: &'static [Code],
+    pub explains: &'static [Code],
+    pub hidden_by: &'static [Code],
     /// An operation causes the condition by design.
-    pub(super) is_planned: bool,
+    pub is_planned: bool,
     /// No outage, maintenance window or silence holds the alert back.
     pub always_alerts: bool,
     /// While the finding is critical, the cluster is not healthy even if all members respond.

@@ -1,8 +1,11 @@
 //! A cluster's thresholds and dismissed findings.
 
-use super::{Finding, FindingCode, Severity};
-use crate::clusters::listeners::check_metrics_url;
-use crate::clusters::readiness::StepCode;
+use super::Finding;
+use crate::Severity;
+use crate::clusters::is_local_url;
+use crate::keys::Key;
+use crate::monitoring::findings::FindingCode;
+use crate::monitoring::readiness::StepCode;
 use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 
@@ -67,12 +70,12 @@ thresholds! {
 }
 
 impl Thresholds {
-    pub(super) fn traffic_bytes(&self) -> f64 {
+    pub fn traffic_bytes(&self) -> f64 {
         f64::from(self.traffic_mib_per_second) * f64::from(1 << 20)
     }
 
     /// A sample is too short for a percentile, so its mean is compared with a part of the threshold.
-    pub(super) fn mean_fsync_millis(&self) -> f64 {
+    pub fn mean_fsync_millis(&self) -> f64 {
         f64::from(self.fsync_millis) / 5.0
     }
 }
@@ -155,4 +158,37 @@ impl FindingSettings {
         }
         if parts.is_empty() { "defaults".to_owned() } else { parts.join(", ") }
     }
+}
+
+/// A request to accept a loss as intended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AcceptLoss {
+    /// The finding: `data_lost`, `keys_deleted`, `tolerance_lost`, `volume_lost`, `patroni_leader_lost` or
+    /// `patroni_replica_lost`.
+    pub code: FindingCode,
+    /// The finding's subject. Null accepts only the oldest `data_lost` or `keys_deleted`, and all findings of another code.
+    #[serde(default)]
+    pub subject: Option<String>,
+}
+
+/// A folder whose keys come and go, so that their deletion is no loss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Queue {
+    /// Key prefix, such as `/jobs/`.
+    pub prefix: Key,
+}
+
+/// Validates a cluster's `metrics_url`. It applies to all members, so it cannot name one host.
+pub fn check_metrics_url(url: &str) -> Result<(), String> {
+    let has_scheme = url.starts_with("http://") || url.starts_with("https://");
+    if url.is_empty() || (has_scheme && is_local_url(url)) {
+        return Ok(());
+    }
+    Err("Enter a URL such as http://0.0.0.0:2381, without a path. 0.0.0.0 stands for each member's address, and \
+         127.0.0.1 is reached over SSH"
+        .into())
 }

@@ -1,9 +1,9 @@
 //! Silences. A silence does for one finding what a maintenance window does for a whole cluster.
 
-use super::{Finding, FindingCode, Severity};
+use super::{Finding, FindingCode};
 use crate::ids::SilenceId;
 use crate::problem::FieldError;
-use crate::{ClusterId, Timestamp};
+use crate::{ClusterId, Severity, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const MAX_DAYS: i64 = 30;
@@ -106,8 +106,8 @@ impl Silence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use FindingCode as C;
-    use Severity::{Advice, Critical, Warning};
+    use crate::Severity::{Advice, Critical, Warning};
+    use crate::monitoring::findings::FindingCode as C;
 
     fn request(code: C, severity: Severity) -> NewSilence {
         NewSilence { cluster: None, code, subject: "db1".into(), severity, until: Timestamp(1), reason: "disk".into() }

@@ -6,7 +6,7 @@ use super::policy::{ACTIVITY, LOSS, OUTAGE, POLLS, Policy, from};
 use FindingCode as C;
 use serde::{Deserialize, Serialize};
 
-pub(super) const UNAVAILABLE: &[C] = &[C::NoQuorum, C::Unreachable, C::MemberDown, C::MemberUnreachable];
+pub const UNAVAILABLE: &[C] = &[C::NoQuorum, C::Unreachable, C::MemberDown, C::MemberUnreachable];
 
 macro_rules! findings {
     ($($code:ident = $name:literal, $title:literal, $section:literal, $policy:expr, $manual:expr;)+) => {
@@ -381,4 +381,11 @@ fn manual_has_the_generated_table_of_findings() {
         return std::fs::write(PATH, generated).unwrap();
     }
     assert!(page == generated, "run this test with INSTA_UPDATE=always");
+}
+
+#[test]
+fn finding_code_names_match_the_api() {
+    for code in C::ALL {
+        assert_eq!(serde_json::to_value(code).expect("JSON"), code.name());
+    }
 }

@@ -79,7 +79,7 @@ pub enum Outcome {
 
 /// The facts about a member that a kind can change. Any other change during the operation is somebody else's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Changes {
+pub enum Changes {
     Nothing,
     /// etcd's files, process, members and users.
     Etcd,
@@ -112,7 +112,7 @@ pub(crate) enum Repairs {
 
 /// The access to the members' files and services without which a kind is restricted or unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
+pub enum Access {
     None,
     ConfigureAll,
     /// Updates `initial-cluster` where it can.

@@ -136,6 +136,33 @@ pub fn listen_urls(current: &str, from: &str, to: &str) -> Result<String, String
     Ok(urls.join(","))
 }
 
+/// The URLs of a member after a quorum recovery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct MemberUrls {
+    /// Member name.
+    pub member: String,
+    /// Peer URL, such as `http://10.0.0.11:2380`; proposed by the plan if empty.
+    #[serde(default)]
+    pub peer_url: String,
+    /// Client URL, such as `http://10.0.0.11:2379`; proposed by the plan if empty.
+    #[serde(default)]
+    pub client_url: String,
+}
+
+impl MemberUrls {
+    /// Validates the URLs that differ from `old`. Each URL keeps its scheme.
+    pub fn validate(&self, old: &Self) -> Result<(), String> {
+        for (url, old) in [(&self.peer_url, &old.peer_url), (&self.client_url, &old.client_url)] {
+            if url != old {
+                check_url(url, old.split_once("://").map_or("http", |(scheme, _)| scheme))?;
+            }
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,9 +6,9 @@ use crate::diagnosis::Symptoms;
 use crate::effect::ClusterTarget;
 use crate::error::{CallError, OperationError};
 use crate::inspection::host::{HostInventory, Scope, Subject};
-use quorate_domain::clusters::baseline::{Baseline, BootDifference, Moment};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::{ClusterId, OperationId};
+use quorate_rules::monitoring::baseline::{Baseline, BootDifference, Moment};
 
 #[quorate_macros::boxed_futures]
 impl Planner {

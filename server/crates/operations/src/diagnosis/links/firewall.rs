@@ -3,10 +3,10 @@
 use crate::context::Planner;
 use crate::inspection::host::HostInventory;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::hosts::firewall::Ruleset;
 use quorate_domain::monitoring::diagnosis::{Firewall, FirewallTool};
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host};
+use quorate_rules::hosts::firewall::Ruleset;
 
 #[quorate_macros::boxed_futures]
 impl Planner {

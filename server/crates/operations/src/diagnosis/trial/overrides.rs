@@ -6,7 +6,7 @@
 use crate::config::settings::{STANDARD_OUTPUTS, files_in, is_log_file, log_files};
 use crate::config::{MemberConfig, SettingChange};
 use crate::shell::quote;
-use quorate_domain::clusters::config::Settings;
+use quorate_domain::etcd::settings::Settings;
 use quorate_domain::names::split_url;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -4,10 +4,10 @@ use super::{Redactor, of_kind};
 use crate::config::{Assignments, ConfigFile, FileRole, MemberConfig};
 use crate::inspection::tls::TlsFiles;
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::changes::{Fact, FactKind, Reading, Topic};
-use quorate_domain::monitoring::diagnosis::{MemberInspection, NextStartConfig, pending_settings};
 use quorate_domain::pki::CertificateInfo;
 use quorate_domain::redaction::redact_file;
+use quorate_rules::monitoring::changes::{Fact, FactKind, Reading, Topic};
+use quorate_rules::monitoring::diagnosis::{MemberInspection, NextStartConfig, pending_settings};
 use std::collections::BTreeMap;
 
 /// systemd's directives that put other files in the place of a path, besides those that name a directory.

@@ -3,7 +3,7 @@
 use super::redactor::{Facts, optional, squeezed};
 use super::{HostInventory, Redactor, of_kind};
 use quorate_domain::Timestamp;
-use quorate_domain::monitoring::changes::{FactKind, MISSING, Reading, Topic};
+use quorate_rules::monitoring::changes::{FactKind, MISSING, Reading, Topic};
 use std::collections::BTreeMap;
 use std::path::Path;
 

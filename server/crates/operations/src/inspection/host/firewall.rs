@@ -4,9 +4,9 @@ use super::redactor::{Facts, optional};
 #[cfg(test)]
 use super::tests::changes;
 use super::{HostInventory, Redactor, Scope, Subject};
-use quorate_domain::hosts::firewall::{PortAccess, Rule, Ruleset};
-use quorate_domain::monitoring::changes::MISSING;
 use quorate_remote::Host;
+use quorate_rules::hosts::firewall::{PortAccess, Rule, Ruleset};
+use quorate_rules::monitoring::changes::MISSING;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;

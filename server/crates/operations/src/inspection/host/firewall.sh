@@ -1,5 +1,5 @@
 #!/bin/sh
-# The samplers of firewall rules. `domain::hosts::firewall::Ruleset` parses the output of each.
+# The samplers of firewall rules. `rules::hosts::firewall::Ruleset` parses the output of each.
 # shellcheck disable=SC2154 # See common.sh.
 
 # Prints nftables files and the files that they include.

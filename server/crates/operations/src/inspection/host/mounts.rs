@@ -3,9 +3,9 @@
 use super::redactor::Facts;
 use super::{HostInventory, Redactor};
 use crate::error::CallError;
-use quorate_domain::clusters::baseline::{Baseline, Volume};
-use quorate_domain::hosts::mounts::{BootMounts, Mount, PlannedMount};
-use quorate_domain::monitoring::diagnosis::Disk;
+use quorate_rules::hosts::mounts::{BootMounts, Mount, PlannedMount};
+use quorate_rules::monitoring::baseline::{Baseline, Volume};
+use quorate_rules::monitoring::diagnosis::Disk;
 use std::path::Path;
 
 impl HostInventory {

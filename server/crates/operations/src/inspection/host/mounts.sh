@@ -1,5 +1,5 @@
 #!/bin/sh
-# The samplers of mounts. `domain::hosts::mounts::Mount` parses each line of findmnt, which escapes bytes as \xNN.
+# The samplers of mounts. `rules::hosts::mounts::Mount` parses each line of findmnt, which escapes bytes as \xNN.
 # shellcheck disable=SC2154,SC3013 # See common.sh. `test -ef` is in POSIX.1-2024, and in every shell before it.
 columns=TARGET,SOURCE,FSTYPE,OPTIONS,FSROOT
 decoded() { env printf %b "$1"; }

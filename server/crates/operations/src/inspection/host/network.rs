@@ -2,7 +2,7 @@
 
 use super::redactor::{Facts, optional};
 use super::{HostInventory, Redactor};
-use quorate_domain::monitoring::changes::MISSING;
+use quorate_rules::monitoring::changes::MISSING;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The interfaces that container networks add and remove all the time.

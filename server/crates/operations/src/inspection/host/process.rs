@@ -3,7 +3,7 @@
 use super::redactor::{Facts, squeezed};
 use super::{HostInventory, Redactor, configuration, of_kind};
 use crate::config::Directives;
-use quorate_domain::monitoring::changes::{FactKind, Reading, Topic};
+use quorate_rules::monitoring::changes::{FactKind, Reading, Topic};
 use std::collections::BTreeMap;
 
 /// These differ at every start.

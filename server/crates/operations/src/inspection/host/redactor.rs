@@ -1,7 +1,7 @@
 //! Builds facts. All values pass through here, so that no secret reaches a profile.
 
-use quorate_domain::monitoring::changes::{Fact, FactKind, Fingerprint};
 use quorate_domain::redaction::{HIDDEN, redact_message, redact_setting};
+use quorate_rules::monitoring::changes::{Fact, FactKind, Fingerprint};
 
 pub(super) type Facts = Vec<(String, Fact)>;
 

@@ -1,7 +1,7 @@
 //! Compares readings as a member's profile does.
 
 use super::{HostInventory, Redactor, Scope};
-use quorate_domain::monitoring::changes::{Health, Profile, Reading};
+use quorate_rules::monitoring::changes::{Health, Profile, Reading};
 
 /// The names of the changed facts.
 pub(super) fn changes_between(before: &Reading, after: &Reading) -> String {

@@ -3,7 +3,7 @@
 use super::redactor::Facts;
 use super::{HostInventory, Redactor, configuration};
 use crate::config::Directives;
-use quorate_domain::monitoring::changes::{Reading, Topic};
+use quorate_rules::monitoring::changes::{Reading, Topic};
 
 impl HostInventory {
     pub fn disabled_units(&self) -> impl Iterator<Item = &str> {

@@ -5,7 +5,7 @@ use crate::inspection::installation::parse_version;
 use crate::inspection::service::quotable;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::diagnosis::{LogLine, UnitFailure};
+use quorate_rules::monitoring::diagnosis::{LogLine, UnitFailure};
 use std::ops::Deref;
 
 /// The unit of the start time in `/proc/PID/stat`.

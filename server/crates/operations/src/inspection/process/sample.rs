@@ -8,12 +8,12 @@ use crate::inspection::service::{ServiceStatus, log_lines};
 use crate::inspection::tls::{TlsFiles, TlsSide, TrustedCaFile};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::Layout;
-use quorate_domain::clusters::config::Settings;
+use quorate_domain::etcd::settings::Settings;
 use quorate_domain::etcd::version::Arch;
-use quorate_domain::monitoring::diagnosis::{
+use quorate_remote::JournalEntry;
+use quorate_rules::monitoring::diagnosis::{
     ConfigError, DataFileStatus, EtcdProcess, FileReadError, MemberInspection, NextStartConfig,
 };
-use quorate_remote::JournalEntry;
 use serde_json::Value;
 
 /// The uptime in seconds after which a process counts as stable. If the unit keeps failing, a younger process is about

@@ -10,7 +10,6 @@ use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::observe::advertised_target;
 use futures::future::join_all;
-use quorate_domain::backups::continuous::RecordingObstacle;
 use quorate_domain::clusters::{
     ClientRoute, ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, client_url, is_local_url,
     is_shared_url,
@@ -19,6 +18,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, KUBERNETES_PREFIX};
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList, Range, RangeEnd};
+use quorate_rules::backups::continuous::RecordingObstacle;
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);

@@ -3,9 +3,10 @@
 use crate::context::Planner;
 use crate::error::PlanError;
 use crate::membership::{PlanningContext, survey_connections};
-use quorate_domain::clusters::patroni::leases::NodeLeases;
-use quorate_domain::operations::clients::{ClientSurvey, before_closing_http};
+use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::{ClusterId, Timestamp};
+use quorate_rules::clusters::patroni::leases::NodeLeases;
+use quorate_rules::operations::clients::before_closing_http;
 
 #[quorate_macros::boxed_futures]
 impl Planner {

@@ -7,10 +7,11 @@ use crate::restoring;
 use crate::restoring::MemberRestore;
 use crate::restoring::inspect::{HostInspection, MemberHost};
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, SurvivorState};
+use quorate_domain::backups::snapshots::{RecoverySource, Survivor, SurvivorState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_domain::operations::restore::{RescueParams, RevisionBump};
 
 /// Reports a member's disposition, and fails if the user's confirmations do not match it.
 pub(super) fn member_check(

@@ -14,19 +14,20 @@ use crate::restoring::{self};
 use crate::steps::binaries::Release;
 use crate::survivor::DataDirState;
 use futures::future::join_all;
-use quorate_domain::backups::good_data::{Catalog, GoodData};
+use quorate_domain::backups::good_data::GoodData;
 use quorate_domain::backups::snapshots::{
     MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary, WalState,
-    rank_survivors, recovery_options, restart_advice,
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::monitoring::diagnosis::{fatal_line, reports_damaged_database};
-use quorate_domain::operations::membership::HostNetwork;
 use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use quorate_remote::{Command, Host, JournalStart, releases, strip_host_prefix};
+use quorate_rules::backups::good_data::Catalog;
+use quorate_rules::backups::snapshots::{rank_survivors, recovery_options, restart_advice};
+use quorate_rules::monitoring::diagnosis::{fatal_line, reports_damaged_database};
+use quorate_rules::operations::relocation::HostNetwork;
 use quorate_store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -8,11 +8,11 @@ use crate::error::{CallError, PlanError};
 use crate::kinds::update_member_urls::certificate::{AddressChange, reissue_actions};
 use crate::restoring::inspect::MemberHost;
 use crate::steps::ReversibleActions;
-use quorate_domain::backups::snapshots::RescueParams;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::membership::MemberUrls;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::restore::RescueParams;
 use std::collections::BTreeMap;
 
 /// The changes for new addresses. The maps are keyed by member name, and are empty if no address changes.

@@ -5,11 +5,11 @@ use crate::context::Planner;
 use crate::effect::MemberTarget;
 use crate::quorum_probe::GUARD_SILENCE;
 use futures::future::{join_all, try_join_all};
-use quorate_domain::backups::snapshots::{ReturnedMember, SourceLog};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, OperationId};
+use quorate_rules::backups::snapshots::{ReturnedMember, SourceLog};
 use quorate_store::{ExcludedRevision, StoreError};
 
 struct ExcludedHost {

@@ -19,9 +19,10 @@ use crate::service::{self, PriorState, Service};
 use crate::steps::ReversibleActions;
 use crate::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::{SourceLog, SurvivingData};
+use quorate_domain::backups::snapshots::SurvivingData;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
+use quorate_rules::backups::snapshots::SourceLog;
 use std::collections::BTreeMap;
 
 pub(super) enum DataSource<'a> {

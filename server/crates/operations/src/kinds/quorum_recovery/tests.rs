@@ -5,10 +5,11 @@ use crate::kinds::restore_in_place::tests::inspection;
 use crate::membership::sample;
 use crate::plan::{Lane, Step};
 use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::{LogPosition, RevisionBump, WalState};
+use quorate_domain::backups::snapshots::{LogPosition, WalState};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::restore::RevisionBump;
 
 fn member_data(term: u64, index: u64) -> SurvivingData {
     SurvivingData {
@@ -49,7 +50,7 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
     };
     let member_hosts = (1..=size).zip(&record.members).map(member_host).collect();
     let mut survivors: Vec<Survivor> = (1..=size).zip(&record.members).map(survivor).collect();
-    quorate_domain::backups::snapshots::rank_survivors(&mut survivors);
+    quorate_rules::backups::snapshots::rank_survivors(&mut survivors);
     let snapshots = vec![Snapshot { cluster: Some(record.id.clone()), ..restoring::tests::sample() }];
     let (held, marks, now) = (Default::default(), Vec::new(), Timestamp(0));
     let cluster = record.id.clone();

@@ -10,9 +10,9 @@ use crate::service;
 use crate::steps::{ReversibleActions, binaries, files};
 use quorate_domain::etcd::conf::START_TIMEOUT_DROP_IN;
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::diagnosis::Repair;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::Verdict;
+use quorate_rules::monitoring::diagnosis::Repair;
 
 /// Replaces the binary `$1` with the one that the process `$2` runs.
 const COPY_RUNNING_BINARY_SCRIPT: &str = r#"set -eu; install -m 0755 "/proc/$2/exe" "$1.quorate-new"

@@ -2,10 +2,10 @@
 
 use crate::context::Planner;
 use crate::error::PlanError;
-use quorate_domain::backups::snapshots::RestoreNewParams;
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::operations::acceptance::NEW_CA;
 use quorate_domain::operations::plan::Check;
+use quorate_domain::operations::restore::RestoreNewParams;
 use quorate_pki::check_dates;
 
 pub(super) enum InheritedCa<'a> {

@@ -10,10 +10,10 @@ use crate::revert::{CaFiles, authorities, authority_facts, has_same_certificates
 use crate::steps::ReversibleActions;
 use crate::steps::files::{self, Ownership};
 use quorate_domain::Timestamp;
-use quorate_domain::operations::revert::Reason;
-use quorate_domain::operations::revert::rule::{CertificateChoice, CertificateFacts, KeyPairFacts};
 use quorate_domain::pki::ClusterPki;
 use quorate_remote::Host;
+use quorate_rules::operations::revert::Reason;
+use quorate_rules::operations::revert::rule::{CertificateChoice, CertificateFacts, KeyPairFacts};
 use std::collections::BTreeMap;
 
 /// A TLS file as it is now.

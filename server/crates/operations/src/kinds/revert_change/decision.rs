@@ -19,16 +19,17 @@ use quorate_domain::Timestamp;
 use quorate_domain::clusters::{MemberRole, MemberView};
 use quorate_domain::etcd::conf::OVERRIDE_DROP_IN;
 use quorate_domain::etcd::version::Version;
-use quorate_domain::monitoring::diagnosis::{NextStartConfig, pending_settings};
 use quorate_domain::operations::acceptance::{ABANDONED_WRITES, REPEATED_REVERT, WIDER_ACCESS};
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::operations::revert::rule::{
-    self, DataChoice, Listed, Membership, ProcessFacts, Restart, SettingFacts, StoredData,
-};
-use quorate_domain::operations::revert::{Reason, RevertChangeParams};
+use quorate_domain::operations::revert::RevertChangeParams;
 use quorate_domain::pki::ClusterPki;
 use quorate_etcd::{ListedMember, StatusReply};
 use quorate_remote::Host;
+use quorate_rules::monitoring::diagnosis::{NextStartConfig, pending_settings};
+use quorate_rules::operations::revert::Reason;
+use quorate_rules::operations::revert::rule::{
+    self, DataChoice, Listed, Membership, ProcessFacts, Restart, SettingFacts, StoredData,
+};
 use std::collections::BTreeMap;
 
 /// Earlier files that last worked this close to each other were replaced by the same change.

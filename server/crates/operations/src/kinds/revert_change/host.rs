@@ -6,8 +6,8 @@ use crate::error::CallError;
 use crate::inspection::Directories;
 use crate::survivor::DataDirState;
 use futures::future::join_all;
-use quorate_domain::operations::revert::rule::StoredData;
 use quorate_remote::{Command, Host};
+use quorate_rules::operations::revert::rule::StoredData;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

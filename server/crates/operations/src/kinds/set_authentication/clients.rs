@@ -3,17 +3,16 @@
 
 use crate::context::Planner;
 use crate::membership::{Connections, PlanningContext, survey_connections};
-use quorate_domain::clusters::patroni::{
-    PATRONI_UPGRADE_ADVICE, PatroniCluster, PatroniNode, PatroniScope, describe_nodes,
-    etcd_requires_login_for_lease_renewal,
-};
+use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniCluster, PatroniNode, PatroniScope};
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
 use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
-use quorate_domain::operations::clients::{ClientStatus, before_authentication, list_names};
+use quorate_domain::operations::clients::{ClientStatus, list_names};
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
+use quorate_rules::clusters::patroni::{describe_nodes, etcd_requires_login_for_lease_renewal};
+use quorate_rules::operations::clients::before_authentication;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

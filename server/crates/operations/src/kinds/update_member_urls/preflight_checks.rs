@@ -7,11 +7,12 @@ use crate::membership::{ClusterMember, PlanningContext, connected_clients, is_vo
 use crate::provision::check_client_port;
 use crate::steps::ReversibleActions;
 use futures::future::join_all;
-use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, preflight};
+use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::acceptance::STRANDED_CLIENTS;
 use quorate_domain::operations::membership::UpdateUrlsParams;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
+use quorate_domain::operations::preflight;
 use quorate_remote::{facts, firewall, ports};
 use std::net::IpAddr;
 

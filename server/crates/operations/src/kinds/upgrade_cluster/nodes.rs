@@ -5,10 +5,10 @@ use crate::effect::LaneLocation;
 use crate::error::CallError;
 use crate::inspection::installation::Binaries;
 use crate::membership::{ClusterMember, PlanningContext};
-use quorate_domain::clusters::listeners::http_listener;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::format_bytes;
+use quorate_rules::monitoring::listeners::http_listener;
 use std::ops::Range;
 
 const DISK_BYTES_PER_RELEASE: u64 = 100 << 20;

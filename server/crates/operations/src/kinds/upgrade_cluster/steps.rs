@@ -13,11 +13,11 @@ use crate::steps::{ReversibleActions, packages, start_marker};
 use crate::upgrade_clients::V2CleanupPlan;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ConnectionMode;
-use quorate_domain::clusters::listeners::{http_listener, is_reachable_only_locally, resolve_listener_url};
-use quorate_domain::etcd::settings::translate;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::install::BinarySource;
 use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_rules::etcd::settings::translate;
+use quorate_rules::monitoring::listeners::{http_listener, is_reachable_only_locally, resolve_listener_url};
 
 /// How long to wait for a new cluster version. The leader updates it every 4 s.
 const CLUSTER_VERSION_WAIT_SECONDS: u32 = 60;

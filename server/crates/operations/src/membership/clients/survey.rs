@@ -9,8 +9,8 @@ use crate::membership::{ClusterMember, PlanningContext};
 use futures::future::join_all;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
-use quorate_domain::operations::clients::{ClientConnection, Traffic};
 use quorate_remote::Command;
+use quorate_rules::operations::clients::{ClientConnection, Traffic};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -3,8 +3,9 @@
 
 use super::AuditRedaction;
 use crate::database::tx::Query;
-use quorate_domain::audit::{AuditFilter, AuditOutcome, Content};
+use quorate_domain::audit::{AuditFilter, AuditOutcome};
 use quorate_domain::{Action, ClusterId, ClusterVisibility, Rights};
+use quorate_rules::audit::Content;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 

@@ -1,6 +1,7 @@
 //! Table-driven and property-based tests of per-cluster roles.
 
 use super::*;
+use crate::auth::key_rules::is_key_action;
 use proptest::prelude::*;
 
 fn cluster(n: u8) -> ClusterId {
@@ -191,7 +192,7 @@ proptest! {
                 }
                 let owner = Rights { token: None, ..rights.clone() };
                 prop_assert!(owner.allows(action, &scope) || !allowed, "a token never exceeds its owner's permissions");
-                if !keys::is_key_action(action) {
+                if !is_key_action(action) {
                     prop_assert_eq!(allowed, rights.role_in(&cluster_id).is_some_and(|role| allows(role, action)));
                 }
             }

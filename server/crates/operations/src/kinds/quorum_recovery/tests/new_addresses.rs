@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::MemberConfig;
-use quorate_domain::operations::membership::HostNetwork;
+use quorate_rules::operations::relocation::HostNetwork;
 use serde_json::json;
 
 /// Plans the recovery of three running members whose hosts moved from 10.77.0.1N to 10.77.0.11N.

@@ -1,0 +1,64 @@
+//! The change of a member's files that a finding offers to revert.
+
+use crate::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The time that one change can take to reach all members.
+const ROLLOUT_MILLIS: u64 = 24 * 60 * 60_000;
+
+/// What a revert would put back on one member. It has only names, and no values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reversion {
+    pub member: String,
+    /// When the member last worked with the files that would return.
+    pub worked_at: Timestamp,
+    pub files: Vec<String>,
+    /// The settings that would get their earlier value.
+    pub settings: Vec<String>,
+    /// The new host-wide variables that the unit would cancel.
+    pub variables: Vec<String>,
+    /// Whether `files` has a file that defines the service, or a TLS file, or any other than a TLS file.
+    pub has_service: bool,
+    pub has_tls: bool,
+    pub has_config: bool,
+    /// Whether the member has never been seen to work with its present files.
+    pub is_unproven: bool,
+    /// Whether the same change was reverted before.
+    pub has_returned: bool,
+    /// Whether the change turns off the v2 API, although clients kept keys there.
+    pub breaks_v2_clients: bool,
+    /// Whether the revert would admit clients or peers that the present files reject.
+    pub widens_access: bool,
+}
+
+impl Reversion {
+    /// The names of the members in `all` that have the same change, including this one.
+    pub fn members_with_same_change<'a>(&self, all: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
+        let is_same = |other: &&Self| {
+            // Certificates are often named after their host.
+            let has_same_files = self.files == other.files || (self.has_tls && other.has_tls);
+            has_same_files
+                && (&self.settings, &self.variables) == (&other.settings, &other.variables)
+                && self.worked_at.0.abs_diff(other.worked_at.0) <= ROLLOUT_MILLIS
+        };
+        all.into_iter().filter(is_same).map(|other| other.member.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificates_of_other_names_are_the_same_change() {
+        let change = |member: &str, has_tls| Reversion {
+            member: member.into(),
+            files: vec![format!("/etc/etcd/{member}")],
+            has_tls,
+            ..Reversion::default()
+        };
+        let all = [change("a", true), change("b", true), change("c", false)];
+        assert_eq!(all[0].members_with_same_change(&all), ["a", "b"]);
+    }
+}

@@ -1,0 +1,258 @@
+//! The record of one folder, and the difference between a loss and a queue that drains.
+//!
+//! The witnesses show when lasting keys disappear. Once half of them are gone, a census of the folder counts the rest.
+
+use super::census::ListedFolder;
+use super::data::{DataReading, KeyCount, Witness};
+use quorate_domain::Timestamp;
+use serde::{Deserialize, Serialize};
+
+const MIN_LOST_KEYS: usize = 3;
+pub(super) const DELETION_WINDOW_MILLIS: u64 = 10 * 60_000;
+/// Deletions with shorter pauses belong together. This is longer than the interval of comparisons in a large fleet.
+pub(super) const DELETION_PAUSE_MILLIS: u64 = 90_000;
+/// A slow script deletes other keys before the first witness. Its start is sought at one of these distances.
+pub(super) const LOOK_BACK_MILLIS: [u64; 3] = [30_000, 120_000, 300_000];
+const FILLING_PAUSE_MILLIS: u64 = 24 * 3_600_000;
+const GRADUAL_FILLING_LISTINGS: u32 = 3;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Folder {
+    /// The number of keys without a lease at `listed_revision`.
+    pub keys: u64,
+    pub listed_revision: u64,
+    pub witnesses: Vec<Witness>,
+    /// The number of witnesses that the last census chose, and of the lasting ones that have gone since.
+    sampled: usize,
+    gone: usize,
+    /// Oldest first.
+    deletions: Vec<Deletion>,
+    filling: Filling,
+    /// The revision at which a lost folder was back. Its recreated keys count at once.
+    #[serde(default)]
+    pub repaired_revision: u64,
+    #[serde(default)]
+    listed_at: Timestamp,
+    #[serde(default)]
+    decline: Option<Decline>,
+    /// The last census that found new keys while no deletion was under way.
+    #[serde(default)]
+    grown: Option<KeyCount>,
+    /// The number of keys that have gone while as many new ones arrived.
+    #[serde(default)]
+    turnover: u64,
+}
+
+/// The censuses that have each found fewer keys, without a pause. They date a deletion that is too slow for
+/// [`LOOK_BACK_MILLIS`].
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct Decline {
+    before: KeyCount,
+    last_at: Timestamp,
+}
+
+/// Lasting witnesses that disappeared between two readings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Deletion {
+    before: KeyCount,
+    /// The revision at each of [`LOOK_BACK_MILLIS`] before `noticed_at`.
+    earlier: [u64; 3],
+    noticed_at: Timestamp,
+    witnesses: Vec<Witness>,
+}
+
+/// The censuses that have found new keys.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Filling {
+    listings: u32,
+    keys: u64,
+    last_at: Option<Timestamp>,
+}
+
+/// The two readings that a comparison is between.
+pub(super) struct Interval<'a> {
+    pub previous: KeyCount,
+    /// The revision at each of [`LOOK_BACK_MILLIS`] before `now`.
+    pub earlier: [u64; 3],
+    pub reading: &'a DataReading,
+    pub now: Timestamp,
+    /// Keys that were created up to this revision had lasted at `previous`.
+    pub lasted: u64,
+    /// The record is so new that it takes all keys of its first census for lasting ones.
+    pub is_new: bool,
+    /// This is the first routine comparison after the first census, and the cluster still has keys.
+    pub is_first: bool,
+}
+
+/// A folder has lost four fifths of its keys.
+pub(super) struct Emptying {
+    pub before: KeyCount,
+    pub witnesses: Vec<Witness>,
+    /// The folder has filled and drained gradually.
+    pub is_queue: bool,
+}
+
+impl Deletion {
+    /// The last state that surely precedes a run of deletions which began with this one and has lasted until `end`.
+    fn start(&self, end: Timestamp) -> KeyCount {
+        let duration = end.since(self.noticed_at);
+        let index = LOOK_BACK_MILLIS.partition_point(|millis| *millis < 2 * duration).min(LOOK_BACK_MILLIS.len() - 1);
+        if duration == 0 || self.earlier[index] >= self.before.revision {
+            return self.before;
+        }
+        let at = self.noticed_at.plus_millis(-LOOK_BACK_MILLIS[index].cast_signed());
+        KeyCount { revision: self.earlier[index], at, ..self.before }
+    }
+}
+
+impl Folder {
+    pub fn lasting_witnesses(&self, lasted: u64) -> impl Iterator<Item = &Witness> {
+        let lasted = lasted.max(self.repaired_revision);
+        self.witnesses.iter().filter(move |witness| witness.create_revision <= lasted)
+    }
+
+    fn min_lost_witnesses(&self) -> usize {
+        self.sampled.clamp(1, MIN_LOST_KEYS)
+    }
+
+    pub fn needs_census(&self, reading: &DataReading, lasted: u64) -> bool {
+        let remaining = self.lasting_witnesses(lasted).filter(|witness| reading.find(witness).is_some()).count();
+        let gone = self.gone + self.lasting_witnesses(lasted).count() - remaining;
+        gone >= remaining.max(self.min_lost_witnesses())
+    }
+
+    /// Whether the folder has enough lasting keys to show that a deletion has spared it.
+    pub fn is_populated(&self, lasted: u64) -> bool {
+        self.keys >= MIN_LOST_KEYS as u64 && self.lasting_witnesses(lasted).next().is_some()
+    }
+
+    pub fn is_worth_keeping(&self, now: Timestamp) -> bool {
+        self.keys > 0 || self.is_filling(now)
+    }
+
+    fn is_filling(&self, now: Timestamp) -> bool {
+        self.filling.last_at.is_some_and(|at| now.since(at) <= FILLING_PAUSE_MILLIS)
+    }
+
+    /// The folder's count no longer tells how much the earlier deletions took.
+    pub fn forget_deletions(&mut self) {
+        self.deletions.clear();
+        self.decline = None;
+    }
+
+    /// The keys of a first census have not arrived while the console watched.
+    pub fn forget_filling(&mut self) {
+        self.filling = Filling::default();
+    }
+
+    /// Records the witnesses that are gone, unless `is_explained` accepts them.
+    pub fn follow_witnesses(&mut self, interval: &Interval<'_>, is_explained: impl FnMut(&Witness) -> bool) {
+        let Interval { previous, reading, now, lasted, .. } = *interval;
+        let gone = self.lasting_witnesses(lasted).filter(|witness| reading.find(witness).is_none());
+        let (explained, witnesses): (Vec<_>, Vec<_>) = gone.cloned().partition(is_explained);
+        self.decline.take_if(|_| !explained.is_empty());
+        self.gone += explained.len() + witnesses.len();
+        self.witnesses = reading.remaining(&self.witnesses);
+
+        self.deletions
+            .retain(|deletion| explained.is_empty() && now.since(deletion.noticed_at) <= DELETION_WINDOW_MILLIS);
+        if !witnesses.is_empty() {
+            let before = KeyCount { keys: self.keys, ..previous };
+            self.deletions.push(Deletion { before, earlier: interval.earlier, noticed_at: now, witnesses });
+        }
+    }
+
+    /// Takes over the result of a census, and judges the recent deletions by it.
+    pub fn follow_census(
+        &mut self,
+        listed: &ListedFolder,
+        witnesses: Vec<Witness>,
+        interval: &Interval<'_>,
+    ) -> Option<Emptying> {
+        if !self.is_filling(interval.now) {
+            self.forget_filling();
+        }
+        if listed.added > 0 {
+            let Filling { listings, keys, .. } = self.filling;
+            self.filling = Filling { listings: listings + 1, keys: keys + listed.added, last_at: Some(interval.now) };
+        }
+
+        let left = listed.keys - listed.added;
+        self.turnover += listed.added.min(self.keys.saturating_sub(left));
+
+        // The first census can have caught jobs in flight. Their queue refills while it drains, or takes more writes
+        // than a deletion. Growth alone shows no queue.
+        let writes = interval.reading.revision.saturating_sub(interval.previous.revision);
+        let is_busy = 2 * self.turnover >= self.highest_count() || (interval.is_first && writes > self.keys);
+        if interval.is_new && is_busy {
+            self.forget_deletions();
+        }
+
+        let is_declining =
+            self.decline.is_some_and(|decline| interval.now.since(decline.last_at) <= DELETION_PAUSE_MILLIS);
+        if listed.added > 0 && left >= self.keys && !is_declining {
+            self.grown = Some(KeyCount { keys: listed.keys, revision: interval.reading.revision, at: interval.now });
+        }
+
+        self.follow_decline(listed.keys, interval);
+        // In a new record, only the keys of the first census count, and these have not arrived gradually.
+        let emptying = self
+            .emptying(left, interval.lasted)
+            .map(|emptying| Emptying { is_queue: emptying.is_queue && !interval.is_new, ..emptying });
+        (self.keys, self.listed_revision, self.listed_at) = (listed.keys, interval.reading.revision, interval.now);
+        (self.sampled, self.gone, self.witnesses) = (witnesses.len(), 0, witnesses);
+        emptying
+    }
+
+    fn follow_decline(&mut self, keys: u64, &Interval { previous, now, .. }: &Interval<'_>) {
+        // An idle cluster is not listed again.
+        let at = if previous.revision == self.listed_revision { previous.at } else { self.listed_at };
+        self.decline.take_if(|decline| at.since(decline.last_at) > DELETION_PAUSE_MILLIS || keys > self.keys);
+
+        if keys < self.keys && at != Timestamp::default() {
+            let listing = KeyCount { keys: self.keys, revision: self.listed_revision, at };
+            let before = self.decline.map_or(listing, |decline| decline.before);
+            self.decline = Some(Decline { before, last_at: now });
+        }
+    }
+
+    fn highest_count(&self) -> u64 {
+        self.deletions.iter().map(|deletion| deletion.before.keys).max().unwrap_or(0)
+    }
+
+    /// `left` is the number of keys that remain of the previous census.
+    fn emptying(&self, left: u64, lasted: u64) -> Option<Emptying> {
+        let (deletions, highest) = (&self.deletions, self.highest_count());
+        if highest < MIN_LOST_KEYS as u64 || left * 5 > highest {
+            return None;
+        }
+
+        // An undo must not bring back the few keys that somebody deleted on purpose some minutes earlier.
+        let main = deletions.iter().rposition(|deletion| deletion.before.keys * 5 >= highest * 4)?;
+        let follows_pause =
+            |index: &usize| deletions[*index].noticed_at.since(deletions[index - 1].noticed_at) > DELETION_PAUSE_MILLIS;
+        let run = &deletions[(1..=main).rfind(follows_pause).unwrap_or(0)..];
+
+        let witnesses: Vec<Witness> = run.iter().flat_map(|deletion| deletion.witnesses.clone()).collect();
+        if witnesses.len() < self.lasting_witnesses(lasted).count().max(self.min_lost_witnesses()) {
+            return None;
+        }
+
+        let before = run.first()?.start(run.last()?.noticed_at);
+        let is_sudden =
+            run.last()?.before.revision >= self.listed_revision && 2 * self.keys.saturating_sub(left) > before.keys;
+        let has_filled = self.filling.listings >= GRADUAL_FILLING_LISTINGS && 2 * self.filling.keys >= before.keys;
+        let is_queue = has_filled && !is_sudden;
+
+        let is_earlier = |start: &KeyCount| !is_sudden && start.revision < before.revision && start.keys > before.keys;
+        let before = self.decline.map(|decline| decline.before).filter(is_earlier).unwrap_or(before);
+
+        // An undo from before the growth would take the new keys for finished jobs.
+        let possible_starts = before.revision + 1..=run.first()?.before.revision;
+        let before = self.grown.filter(|grown| possible_starts.contains(&grown.revision)).unwrap_or(before);
+        Some(Emptying { before, witnesses, is_queue })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,3 @@
+//! Rules for etcd's settings.
+
+pub mod settings;

@@ -1,0 +1,9 @@
+//! Diagnosis, findings, alerts and readiness lists.
+
+pub mod baseline;
+pub mod changes;
+pub mod diagnosis;
+pub mod discovery;
+pub mod findings;
+pub mod listeners;
+pub mod readiness;

@@ -1,0 +1,10 @@
+// As a dependency, `testkit` would add an etcd client to the build of these tests.
+#[path = "../../testkit/src/imports.rs"]
+mod imports;
+
+#[test]
+fn modules_follow_the_dependency_order() {
+    let order = "audit keys etcd hosts clusters backups operations unattended monitoring report";
+    let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    assert_eq!(imports::upward_imports(&source, &Vec::from_iter(order.split(' '))), Vec::<String>::new());
+}
