@@ -1,7 +1,7 @@
 //! Rules for changes of keys.
 
 mod provenance;
-mod share;
+pub(crate) mod share;
 
 pub use provenance::{OwnWrite, RevisionClock, WritePeriod, change_origin};
 pub use share::needs_cluster_name;

@@ -1,4 +1,14 @@
-//! Decides whether a change affects so many of a cluster's keys that the user must type the cluster's name.
+//! The shares of a cluster's or a folder's keys that make a change large.
+
+/// Whether a folder has lost four fifths of its keys. Retention and the live comparison both use this rule.
+pub(crate) fn is_emptied(before: u64, after: u64) -> bool {
+    after * 5 <= before
+}
+
+/// Whether a count has four fifths of the folder's `highest` count, and so can stand for the whole folder.
+pub(crate) fn is_nearly_complete(keys: u64, highest: u64) -> bool {
+    keys * 5 >= highest * 4
+}
 
 /// Whether deleting or overwriting `affected` of the cluster's `total` keys needs the typed name. `total` is `None` if
 /// the keys cannot be counted. One key never needs it, as in the editor.

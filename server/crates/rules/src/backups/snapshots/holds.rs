@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod model;
 
+use crate::keys::share::{is_emptied, is_nearly_complete};
 use quorate_domain::backups::snapshots::{FolderCounts, RetentionHold, Snapshot};
 use quorate_domain::ids::SnapshotId;
 use quorate_domain::json_u64::JsonU64;
@@ -62,22 +63,18 @@ pub struct CountedSnapshot {
     pub folders: SnapshotFolders,
 }
 
-fn is_lost(before: u64, after: u64) -> bool {
-    after * 5 <= before
-}
-
 /// The losses that `later` is the first to show: the index of the snapshot to hold, the folder and its lost keys.
 fn first_seen_losses(earlier: &[CountedSnapshot], later: &FolderCounts) -> Vec<(usize, Key, u64)> {
     let (mut losses, mut copies) = (Vec::new(), BTreeMap::<&Key, u64>::new());
     for (index, snapshot) in earlier.iter().enumerate().rev() {
         for (folder, before) in snapshot.folders.counts.listed() {
             let after = later.at_most(folder);
-            let shows_loss = |other: &CountedSnapshot| is_lost(before, other.folders.counts.at_most(folder));
-            if !is_lost(before, after) || earlier[index..].iter().any(shows_loss) {
+            let shows_loss = |other: &CountedSnapshot| is_emptied(before, other.folders.counts.at_most(folder));
+            if !is_emptied(before, after) || earlier[index..].iter().any(shows_loss) {
                 continue;
             }
             // A snapshot from the middle of a deletion does not replace the one before it.
-            if copies.get(folder).is_some_and(|copy| copy * 5 >= before * 4) {
+            if copies.get(folder).is_some_and(|copy| is_nearly_complete(*copy, before)) {
                 continue;
             }
 

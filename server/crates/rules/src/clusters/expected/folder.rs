@@ -4,6 +4,7 @@
 
 use super::census::ListedFolder;
 use super::data::{DataReading, KeyCount, Witness};
+use crate::keys::share::{is_emptied, is_nearly_complete};
 use quorate_domain::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -223,12 +224,12 @@ impl Folder {
     /// `left` is the number of keys that remain of the previous census.
     fn emptying(&self, left: u64, lasted: u64) -> Option<Emptying> {
         let (deletions, highest) = (&self.deletions, self.highest_count());
-        if highest < MIN_LOST_KEYS as u64 || left * 5 > highest {
+        if highest < MIN_LOST_KEYS as u64 || !is_emptied(highest, left) {
             return None;
         }
 
         // An undo must not bring back the few keys that somebody deleted on purpose some minutes earlier.
-        let main = deletions.iter().rposition(|deletion| deletion.before.keys * 5 >= highest * 4)?;
+        let main = deletions.iter().rposition(|deletion| is_nearly_complete(deletion.before.keys, highest))?;
         let follows_pause =
             |index: &usize| deletions[*index].noticed_at.since(deletions[index - 1].noticed_at) > DELETION_PAUSE_MILLIS;
         let run = &deletions[(1..=main).rfind(follows_pause).unwrap_or(0)..];
