@@ -62,7 +62,7 @@ impl std::fmt::Debug for Bucket {
 impl Bucket {
     /// Creates the clients without sending a request.
     pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, VaultError> {
-        // reqwest has no default crypto provider. An error means that ring is already installed.
+        // reqwest has no default crypto provider. An error means that one is already installed.
         let _ = quorate_pki::provider().install_default();
         let endpoint = settings.endpoint;
         let endpoint_label = if endpoint.is_empty() { "AWS" } else { endpoint };

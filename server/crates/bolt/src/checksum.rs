@@ -1,6 +1,6 @@
-//! The SHA-256 of a database. On CPUs without SHA instructions, ring is almost twice as fast as the sha2 crate.
+//! The SHA-256 of a database. On CPUs without SHA instructions, the assembly of AWS-LC is faster than the sha2 crate.
 
-use ring::digest::{Context, Digest, SHA256};
+use aws_lc_rs::digest::{Context, Digest, SHA256};
 use std::io::{self, BufReader, Read, Seek, Write};
 
 const BUFFER_BYTES: usize = 1 << 20;

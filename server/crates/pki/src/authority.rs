@@ -6,11 +6,10 @@ use crate::{KeyPair, ORGANIZATION, PkiError};
 use quorate_domain::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod,
-    KeyUsagePurpose, SignatureAlgorithm,
+    KeyUsagePurpose, RsaKeySize, SignatureAlgorithm,
 };
-use rsa::pkcs8::EncodePrivateKey;
 use rustls::SignatureScheme;
-use rustls::pki_types::{CertificateDer, alg_id};
+use rustls::pki_types::CertificateDer;
 use rustls::sign::Signer;
 use std::fmt::Display;
 use time::{Duration, OffsetDateTime};
@@ -20,10 +19,8 @@ const CA_LIFETIME: Duration = Duration::days(3653);
 const LEAF_LIFETIME: Duration = Duration::days(365);
 /// How far a certificate's `not_before` is backdated, for hosts whose clocks are behind.
 const CLOCK_SKEW_ALLOWANCE: Duration = Duration::hours(1);
-/// The positions of `signature` and `issuer` in a version 3 TBSCertificate (RFC 5280, section 4.1).
-const SIGNATURE_FIELD_INDEX: usize = 2;
+/// The position of `issuer` in a version 3 TBSCertificate (RFC 5280, section 4.1).
 const ISSUER_FIELD_INDEX: usize = 3;
-const RSA_BITS: usize = 2048;
 
 /// The type of a new key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,11 +33,8 @@ impl KeyType {
     fn generate(self) -> Result<rcgen::KeyPair, PkiError> {
         match self {
             Self::P256 => rcgen::KeyPair::generate().map_err(creation_error),
-            // `ring` cannot generate RSA keys.
             Self::Rsa => {
-                let key = rsa::PrivateKey::new(&mut rand::rng(), RSA_BITS).map_err(creation_error)?;
-                let der = key.to_pkcs8_der().map_err(creation_error)?;
-                rcgen::KeyPair::try_from(der.as_bytes()).map_err(creation_error)
+                rcgen::KeyPair::generate_rsa_for(&rcgen::PKCS_RSA_SHA256, RsaKeySize::_2048).map_err(creation_error)
             }
         }
     }
@@ -156,8 +150,7 @@ impl Authority {
             (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
             (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
             (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
-            // rcgen has no P-521 with `ring`, so `sign` replaces this algorithm.
-            (SignatureScheme::ECDSA_NISTP521_SHA512, &rcgen::PKCS_ECDSA_P384_SHA384),
+            (SignatureScheme::ECDSA_NISTP521_SHA512, &rcgen::PKCS_ECDSA_P521_SHA512),
             (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
         ]
         .into_iter()
@@ -199,10 +192,6 @@ fn sign(draft: &[u8], issuer: &[u8], signer: &dyn Signer) -> Result<CertificateD
     let mut certificate = split(draft)?;
     let mut fields = split(&certificate[0])?;
     fields[ISSUER_FIELD_INDEX] = issuer.to_vec();
-    if signer.scheme() == SignatureScheme::ECDSA_NISTP521_SHA512 {
-        certificate[1] = join(&[alg_id::ECDSA_SHA512.to_vec()]);
-        fields[SIGNATURE_FIELD_INDEX].clone_from(&certificate[1]);
-    }
     certificate[0] = join(&fields);
     let signature = signer.sign(&certificate[0]).map_err(creation_error)?;
     certificate[2] = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));

@@ -1,13 +1,12 @@
 //! Reads certificates and follows their chains.
 
-use crate::provider::{EXTRA_ECDSA_ALGORITHMS, provider};
 use crate::reader::PkiFileContents;
-use crate::{ORGANIZATION, PkiError, encode};
+use crate::{ORGANIZATION, PkiError, encode, provider};
 use quorate_domain::Timestamp;
 use quorate_domain::pki::CertificateInfo;
 use rustls::RootCertStore;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use sha2::{Digest, Sha256};
 use std::net::IpAddr;
@@ -143,7 +142,9 @@ pub(crate) fn is_signed_by(certificate: &X509Certificate<'_>, ca: &X509Certifica
     let (key, signature) = (&ca.public_key().subject_public_key.data, &certificate.signature_value.data);
     let signed: &[u8] = certificate.tbs_certificate.as_ref();
     let oid = certificate.signature_algorithm.algorithm.as_bytes();
-    let mut added = EXTRA_ECDSA_ALGORITHMS.iter().filter(|algorithm| algorithm.signature_alg_id().ends_with(oid));
+    // x509-parser lacks P-521, and ECDSA with SHA-512. etcd uses both for `auto-tls`.
+    let algorithms = provider().signature_verification_algorithms.all;
+    let mut added = algorithms.iter().filter(|algorithm| algorithm.signature_alg_id().ends_with(oid));
     certificate.issuer().as_raw() == ca.subject().as_raw()
         && (certificate.verify_signature(Some(ca.public_key())).is_ok()
             || added.any(|algorithm| algorithm.verify_signature(key, signed, signature).is_ok()))

@@ -5,7 +5,6 @@ mod authority;
 mod certificate;
 mod decrypt;
 mod pair;
-mod provider;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -15,8 +14,9 @@ pub use certificate::{
     allows_client_auth, bundle, check_dates, covers, has_rsa_key, inspect, inspect_each, strict_client_warning, trusts,
 };
 pub use pair::{KeyPair, certified_key};
-pub use provider::provider;
 pub use reader::{contains_private_key, read_cas};
+/// The cryptography for all TLS connections and chain checks.
+pub use rustls::crypto::aws_lc_rs::default_provider as provider;
 
 /// The organization in the subject of every certificate that this crate creates.
 const ORGANIZATION: &str = "Quorate";

@@ -3,10 +3,10 @@
 use crate::certificate::{
     check_dates, check_server_and_client_usage, decode, is_signed_by, parse, to_pem, trusts, verify_as_server,
 };
-use crate::provider::signing_key;
 use crate::reader::PkiFileContents;
 use crate::{PkiError, encode};
 use quorate_domain::Timestamp;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use secrecy::SecretString;
@@ -112,8 +112,8 @@ fn read(certificate: &[u8], key: &[u8], passphrase: &str) -> Result<LoadedKeyPai
         if key == certificate { contents.keys()? } else { PkiFileContents::read(key, passphrase, "key")?.keys()? };
     for der in keys {
         let unsupported =
-            "unsupported private key. Use RSA with 2048 to 4096 bits, or ECDSA with P-256, P-384 or P-521";
-        let key = signing_key(&der).ok_or_else(|| PkiError::key(unsupported))?;
+            "unsupported private key. Use RSA with 2048 to 8192 bits, or ECDSA with P-256, P-384 or P-521";
+        let key = any_supported_type(&der).map_err(|_| PkiError::key(unsupported))?;
         let public_key = key.public_key().map(|spki| spki.to_vec()).unwrap_or_default();
         // rustls' own comparison rejects X.509 version 1, which etcd accepts from clients.
         let leaf = certificates.iter().find(|der| parse(der).is_ok_and(|leaf| leaf.public_key().raw == public_key));

@@ -22,7 +22,7 @@ pub(super) struct RequestError(String);
 impl ProviderHttpClient {
     /// Creates a client that stores no cookies and follows no redirects.
     pub(super) fn new() -> Result<Self, OidcError> {
-        // reqwest has no built-in crypto provider. An error means that ring is already installed.
+        // reqwest has no built-in crypto provider. An error means that one is already installed.
         let _ = quorate_pki::provider().install_default();
         let builder = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("quorate");
         Ok(Self(builder.build().map_err(|error| OidcError::unreachable(&error.to_string()))?))
