@@ -5,6 +5,7 @@
 
 use crate::zone;
 use quorate_domain::Timestamp;
+use quorate_domain::operations::plan::CheckKind;
 
 /// A time with its UTC offset: `2026-11-23 19:17:02 UTC+01:00`.
 pub fn time(at: Timestamp) -> String {
@@ -131,38 +132,9 @@ pub fn humanize(identifier: &str) -> String {
     identifier.replace('_', " ")
 }
 
-/// The label of a check. Check names are part of the API and of plan digests, so they cannot be changed.
+/// The label of a check. A check of a port, or of an earlier release, has no row in the table.
 pub fn check_label(name: &str) -> String {
-    let label = match name {
-        "answers" => "reachability",
-        "apart" => "unique token and URLs",
-        "arch" => "architecture",
-        "bin_free" => "space for binaries",
-        "contact" => "connection",
-        "data_dir" => "data directory",
-        "data_free" => "space for data",
-        "dead_settings" => "ignored settings",
-        "death" => "member state",
-        "entered" => "SSH login",
-        "etcd_conf" => "etcd.conf",
-        "etcd_digest" => "etcd checksum",
-        "fit" => "key validity",
-        "free_host" => "host availability",
-        "held" => "startup block",
-        "kept" => "pre-restore data",
-        "keys_before" => "previous SSH keys",
-        "one_a_host" => "one member per host",
-        "others" => "other management tools",
-        "own_machine" => "distinct hosts",
-        "rights" => "permissions",
-        "survivor" => "surviving member",
-        "trust" => "host key",
-        "wal_dir" => "WAL directory",
-        "way" => "recovery option",
-        "whose_etcd" => "member identity",
-        _ => return humanize(name),
-    };
-    label.to_owned()
+    CheckKind::parse(name).map_or_else(|| humanize(name), |kind| kind.label().to_owned())
 }
 
 /// The label of a `KeyFile::origin`, without the ID of the operation that saved the file.

@@ -99,7 +99,7 @@ fn reboot_options_form(task: RequestTask, request: PlanRequest, plan: RwSignal<O
         let is_reported = plan.with(|plan| {
             plan.iter()
                 .flat_map(|plan| &plan.checks)
-                .any(|check| check.name == risk.name() && check.verdict != Verdict::Pass)
+                .any(|check| check.is(risk.check_kind()) && check.verdict != Verdict::Pass)
         });
         is_reported || accepted.get_untracked()
     };

@@ -3,6 +3,7 @@ use quorate_domain::manual;
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::monitoring::readiness::StepCode;
 use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::CheckKind;
 use std::path::Path;
 
 /// Whether the manual has `section`: a page with an optional anchor, or an image.
@@ -24,7 +25,7 @@ fn all_findings_operations_and_checks_link_to_existing_manual_sections() {
     sections.extend(FindingCode::ALL.iter().copied().map(FindingCode::manual_section));
     sections.extend(OperationKind::ALL.iter().copied().map(manual::section_for_operation));
     sections.extend(StepCode::ALL.map(StepCode::manual_section));
-    sections.extend(manual::CHECK_SECTIONS.iter().map(|(section, _)| *section));
+    sections.extend(CheckKind::ALL.iter().filter_map(|kind| kind.manual_section()));
     sections.retain(|section| !exists(section));
     assert!(sections.is_empty(), "missing from docs/: {sections:?}");
 }

@@ -1,7 +1,7 @@
 //! The outcome of a plan and the way back, in a sentence or two each.
 
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, PlanView, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, PlanView, Verdict};
 
 /// The outcome of a kind, and the remedy when no rollback is available. A text is empty if the plan's title, notes or
 /// warnings already say it, or if there is no remedy.
@@ -88,9 +88,9 @@ fn kind_texts(kind: OperationKind) -> (&'static str, &'static str) {
 
 /// Some passed checks count or name the objects that the plan changes.
 fn preview(check: &Check) -> Option<String> {
-    match (check.verdict, check.name.as_str()) {
-        (Verdict::Pass, "keys") => Some(format!("Keys: {}", check.message)),
-        (Verdict::Pass, "item" | "cause") => Some(format!("{}: {}", check.subject, check.message)),
+    match (check.verdict, check.kind()?) {
+        (Verdict::Pass, CheckKind::Keys) => Some(format!("Keys: {}", check.message)),
+        (Verdict::Pass, CheckKind::Item | CheckKind::Cause) => Some(format!("{}: {}", check.subject, check.message)),
         _ => None,
     }
 }
@@ -157,7 +157,9 @@ mod tests {
 
     #[test]
     fn the_outcome_counts_the_changed_keys() {
-        let checks = ["keys", "disk"].map(|name| Check::new(name, "", Verdict::Pass, "6 to recreate", "")).into();
+        let checks = [CheckKind::Keys, CheckKind::Disk]
+            .map(|kind| Check::new(kind, "", Verdict::Pass, "6 to recreate", ""))
+            .into();
         assert_eq!(
             outcome(&PlanView { kind: "undo_changes".into(), checks, ..sample::plan() }),
             ["Keys: 6 to recreate"]

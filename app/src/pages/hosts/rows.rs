@@ -6,7 +6,7 @@ use crate::{format, routes};
 use quorate_domain::ClusterId;
 use quorate_domain::hosts::{Contact, HostSummary, Trust};
 use quorate_domain::operations::bulk_hosts::host_problem_names;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 pub(super) const COLUMNS: [Column; 7] = [
     Column::text("Name"),
@@ -46,7 +46,7 @@ fn worst_check_status(checks: &[Check]) -> (Tone, String) {
     // Prefer the first of equally severe checks: a running etcd explains why its ports are in use.
     let worst = checks.iter().rev().max_by_key(|check| check.verdict);
     match worst {
-        Some(check) if check.name == "reboot_required" => (Tone::Risk, "Reboot required".into()),
+        Some(check) if check.is(CheckKind::RebootRequired) => (Tone::Risk, "Reboot required".into()),
         Some(check) if check.verdict != Verdict::Pass => {
             (check.verdict.into(), format!("{}: {}", format::check_label(&check.name), check.message))
         }

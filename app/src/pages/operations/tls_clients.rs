@@ -68,7 +68,7 @@ pub(super) fn clients_panel(id: OperationId, is_waiting: Memo<bool>) -> AnyView 
 /// Appears when the confirmation in `task` was refused because of a client.
 pub(super) fn accept_button(id: OperationId, task: RequestTask, refetch: Callback<()>) -> AnyView {
     let accept = task.callback(move || async move {
-        rpc::operations::proceed_accepting(id, PLAIN_HTTP_CLIENTS.check.to_owned()).await?;
+        rpc::operations::proceed_accepting(id, PLAIN_HTTP_CLIENTS.check.name().to_owned()).await?;
         let _ = refetch.try_run(());
         Ok(())
     });

@@ -4,33 +4,10 @@
 //! verifies that every section exists.
 
 use crate::operations::OperationKind;
+use crate::operations::plan::CheckKind;
 
 /// The path of the manual's index on the console.
 pub const INDEX: &str = "/manual";
-
-/// The checks that have a section of their own.
-pub const CHECK_SECTIONS: &[(&str, &[&str])] = &[
-    ("certificates#members-with-auto-tls", &["auto_tls"]),
-    ("clusters#available-operations", &["capability"]),
-    ("disaster-recovery#fenced-hosts", &["fenced"]),
-    ("disaster-recovery#inherited-alarms", &["inherited_alarms"]),
-    ("disaster-recovery#revision-bump", &["bump"]),
-    ("etcd-users#clients-that-lose-access", &["patroni_login", "patroni_version"]),
-    ("reboots#a-missing-data-disk", &["volume"]),
-    ("reboots#checks", &["autostart", "boot", "console_host", "fstab", "mount"]),
-    ("patroni#reboots", &["failover", "failsafe_mode", "patroni_node", "paused", "replica", "synchronous"]),
-    ("etcd-users#the-consoles-user", &["console_user"]),
-    (
-        "hosts#requirements",
-        &["arch", "bin_free", "clock", "data_free", "disk_latency", "memory", "requirements", "systemd"],
-    ),
-    ("hosts#selinux", &["selinux"]),
-    ("hosts#firewalls", &["firewall"]),
-    ("layouts#several-clusters-on-the-same-hosts", &["shared_files"]),
-    ("maintenance#check-consistency", &["consistency"]),
-    ("troubleshooting#a-plan-refuses-to-restart-a-member", &["next_start"]),
-    ("upgrades#settings", &["removed_settings"]),
-];
 
 /// Returns the path of `section` on the console.
 pub fn path(section: &str) -> String {
@@ -45,10 +22,8 @@ pub fn section_for_operation(kind: OperationKind) -> &'static str {
 /// Returns the manual section for the check `name`. A check without its own section gets the section of the operation
 /// `kind`, or the hosts section if `kind` is `None`, as it is for host checks.
 pub fn section_for_check(name: &str, kind: Option<OperationKind>) -> &'static str {
-    match CHECK_SECTIONS.iter().find(|(_, names)| names.contains(&name)) {
-        Some(&(section, _)) => section,
-        None => kind.map_or("hosts", section_for_operation),
-    }
+    let own = CheckKind::parse(name).and_then(CheckKind::manual_section);
+    own.unwrap_or_else(|| kind.map_or("hosts", section_for_operation))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ pub mod adopt;
 pub mod approval;
 pub mod bulk_hosts;
 pub mod capabilities;
+mod check_kind;
 mod claims;
 pub mod cleanup;
 pub mod clients;

@@ -13,7 +13,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportAction, ImportMode, KUBERNETES_PREFIX, Key};
 use quorate_domain::operations::acceptance::PERMANENT_KEYS;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_domain::plural::pluralize;
 use quorate_domain::problem::with_subject;
@@ -325,7 +325,7 @@ impl ImportForecast {
         let verdict = if changes_nothing { Verdict::Fail } else { Verdict::Pass };
         let message =
             if summary.is_empty() { "no keys".to_owned() } else { format!("{scan_note}{}", summary.join(", ")) };
-        let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
+        let mut checks = vec![Check::new(CheckKind::Keys, "", verdict, message, "No keys would change")];
         if self.without_lease > 0 {
             let keys = pluralize(self.without_lease, "key");
             let message = format!("{scan_note}{keys} with an expired or unknown lease will be skipped");
@@ -334,10 +334,10 @@ impl ImportForecast {
         }
         if let Some(summary) = &self.invalid {
             let advice = "Remove or rename the key, then review the plan again";
-            checks.push(Check::new("fit", "", Verdict::Fail, summary.clone(), advice));
+            checks.push(Check::new(CheckKind::KeyValidity, "", Verdict::Fail, summary.clone(), advice));
         }
         if let Some(reason) = &self.oversize_warning {
-            checks.push(Check::new("size", "", Verdict::Warn, reason.clone(), bulk::OVERSIZED_ADVICE));
+            checks.push(Check::new(CheckKind::Size, "", Verdict::Warn, reason.clone(), bulk::OVERSIZED_ADVICE));
         }
         checks.extend(sample_keys_check(&self.sample, self.adds + self.changes, "keys to create or overwrite"));
         checks
@@ -348,7 +348,7 @@ impl PrefixScan {
     pub fn checks(&self) -> Vec<Check> {
         let message = format!("{} at revision {}; {}", format_thousands(self.keys), self.revision, self.size_summary());
         let verdict = if self.keys == 0 { Verdict::Fail } else { Verdict::Pass };
-        let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
+        let mut checks = vec![Check::new(CheckKind::Keys, "", verdict, message, "No keys would change")];
         checks.extend(sample_keys_check(&self.sample, self.keys, "matching keys"));
         checks
     }
@@ -377,7 +377,7 @@ fn record_error_message(record: &KeyRecord, number: u64, reason: &str) -> String
 pub(crate) fn sample_keys_check(keys: &[Key], total: u64, label: &str) -> Option<Check> {
     let lines: Vec<String> = keys.iter().map(|key| format!("\n{key}")).collect();
     let head = format!("{} of {} {label}:", lines.len(), format_thousands(total));
-    (!keys.is_empty()).then(|| Check::new("sample", "", Verdict::Pass, head + &lines.concat(), ""))
+    (!keys.is_empty()).then(|| Check::new(CheckKind::Sample, "", Verdict::Pass, head + &lines.concat(), ""))
 }
 
 pub(crate) fn partial_scan_note(scanned: u64, total: u64) -> String {
@@ -476,7 +476,7 @@ pub(crate) fn kubernetes_warning() -> Warning {
 
 pub(crate) fn scan_failed_check(reason: &CallError) -> Check {
     Check::new(
-        "keys",
+        CheckKind::Keys,
         "",
         Verdict::Fail,
         reason,

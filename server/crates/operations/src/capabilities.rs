@@ -8,7 +8,7 @@ use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::capabilities::{Capability, capability};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 impl Planner {
     /// Returns the reason and remedy if `kind` cannot run on the cluster.
@@ -24,7 +24,7 @@ impl Planner {
     pub(crate) async fn check_capability(&self, kind: OperationKind, plan: &mut Plan) -> Result<(), PlanError> {
         let Some(id) = &plan.cluster else { return Ok(()) };
         if let Some(Capability { reason, remedy, .. }) = self.missing_capability(id, kind).await? {
-            plan.checks.insert(0, Check::new("capability", "", Verdict::Fail, reason, remedy));
+            plan.checks.insert(0, Check::new(CheckKind::Capability, "", Verdict::Fail, reason, remedy));
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use quorate_domain::MemberId;
 use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict, MemberHash};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_etcd::{EtcdError, KvHash, MemberClient, Range};
 use std::time::{Duration, Instant};
 
@@ -130,7 +130,7 @@ fn source_check(report: ConsistencyReport) -> Check {
         }
         ConsistencyVerdict::Diverged | ConsistencyVerdict::NoMajority => (Verdict::Fail, CHOOSE_SOURCE),
     };
-    Check::new("consistency", "", verdict, report.summary(), advice)
+    Check::new(CheckKind::Consistency, "", verdict, report.summary(), advice)
 }
 
 fn added_member(effect: &Effect) -> Option<&String> {

@@ -144,7 +144,9 @@ impl Planner {
         let location = plan.steps.iter().flat_map(|step| &step.lanes).find(is_host)?.location.clone();
         match self.ledger(host?, data_dir).await {
             Ok(ledger) => (!ledger.rules.is_empty() || !ledger.copies.is_empty()).then_some(Ok((location, ledger))),
-            Err(error) => Some(Err(Check::undecided("firewall", location.name(), "the ports to close", error))),
+            Err(error) => {
+                Some(Err(Check::undecided(CheckKind::Firewall, location.name(), "the ports to close", error)))
+            }
         }
     }
 
@@ -207,7 +209,7 @@ fn parse_networks(open: bool, networks: &[String]) -> Result<BTreeSet<String>, S
 fn unread_firewall_check(member: &ClusterMemberRecord, sites: &[Site]) -> Option<Check> {
     let (message, advice) = ("cannot read the firewall of its host", "Open the peer port to the new member manually");
     let is_unread = sites.iter().all(|site| site.member != member);
-    is_unread.then(|| Check::new("firewall", &member.name, Verdict::Warn, message, advice))
+    is_unread.then(|| Check::new(CheckKind::Firewall, &member.name, Verdict::Warn, message, advice))
 }
 
 /// Returns the rules that each site then has.
@@ -261,7 +263,13 @@ fn obstacle_check(site: &Site, (port, source): &rules::Rule) -> Option<Check> {
 
     let (verdict, effect) = if obstacle.is_total { (Verdict::Fail, "blocks") } else { (Verdict::Warn, "may block") };
     let message = format!("an existing rule comes first and {effect} {source} on port {port}: {}", obstacle.rule);
-    Some(Check::new("firewall", &site.host.name, verdict, message, "Narrow that rule, or allow this source before it"))
+    Some(Check::new(
+        CheckKind::Firewall,
+        &site.host.name,
+        verdict,
+        message,
+        "Narrow that rule, or allow this source before it",
+    ))
 }
 
 fn describe_rules(site: &Site, rules: &BTreeSet<rules::Rule>) -> String {
@@ -281,7 +289,7 @@ fn pass_port_check(check: &mut Check, site: &Site, sites: &[Site]) {
         && (check.is(CheckKind::PeerPort) || check.is(CheckKind::ClientPort))
         && (is_about(&site.host.name) || is_about(&site.member.name))
     {
-        *check = Check::new(&check.name, &check.subject, Verdict::Pass, "the first step opens this port", "");
+        *check = check.with_result(&check.subject, Verdict::Pass, "the first step opens this port", "");
     }
 }
 

@@ -44,7 +44,7 @@ impl Survey {
             plan.checks.extend(self.clusters.iter().filter_map(|context| self.quorum_check(context, host)));
         }
 
-        let has_outage = plan.checks.iter().any(|check| check.is(CheckKind::Risk(RebootRisk::Outage)));
+        let has_outage = plan.checks.iter().any(|check| check.is(CheckKind::Outage));
         plan.confirm = has_outage.then(|| plan.cluster_name.clone());
         Ok(plan)
     }

@@ -14,7 +14,7 @@ use crate::{durability, restoring, service};
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::names::split_url;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, Host, RemoteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -150,13 +150,14 @@ impl Planner {
             Err(error) => error,
         };
         let name = self.hosts.host(id).await.ok().flatten().map_or_else(|| id.to_string(), |host| host.name);
-        Some(Check::undecided("requirements", name, "the required programs", error))
+        Some(Check::undecided(CheckKind::Requirements, name, "the required programs", error))
     }
 
     async fn probe_needs(&self, id: &HostId, needs: &Needs) -> Result<Option<Check>, CallError> {
         let host = self.usable_host(id).await?;
-        let failed =
-            |message, advice| Ok(Some(Check::new("requirements", host.name(), Verdict::Fail, message, advice)));
+        let failed = |message, advice| {
+            Ok(Some(Check::new(CheckKind::Requirements, host.name(), Verdict::Fail, message, advice)))
+        };
 
         let list = Command::script(LIST_MISSING_SCRIPT, &["bash"]).args(&needs.programs);
         let output = host.run_ok(list.root().deadline(2 * CONNECT_TIMEOUT)).await?.text().into_owned();

@@ -267,6 +267,7 @@ impl Plan {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use quorate_domain::operations::plan::CheckKind;
 
     pub(crate) fn sample() -> Plan {
         let host = HostId::from_random([1; 10]);
@@ -278,7 +279,7 @@ pub(crate) mod tests {
             cluster_name: "demo".into(),
             hosts: vec![host.clone()],
             steps: vec![Step::new("one", "One", vec![lane])],
-            checks: vec![Check::new("clock", "lab1", Verdict::Pass, "3 ms", "")],
+            checks: vec![Check::new(CheckKind::Clock, "lab1", Verdict::Pass, "3 ms", "")],
             expected_seconds: 1,
             class: OperationClass::Dangerous,
             logins: vec![(host, Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true, container: None })],

@@ -21,7 +21,7 @@ use crate::plan::Login;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Elevation, HostSummary, Trust};
 use quorate_domain::operations::install::InstallMember;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 /// Loads the hosts of `members`, in the same order. An unregistered host is a validation error.
 pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> Result<Vec<HostSummary>, PlanError> {
@@ -58,7 +58,13 @@ pub(crate) fn same_machine_checks(hosts: &[HostSummary]) -> Vec<Check> {
             let subject = format!("{} and {}", first.name, other.name);
             let advice = "If both hosts are the same machine, choose only one. If one is a clone, generate new SSH host \
              keys for it";
-            checks.push(Check::new("own_machine", subject, Verdict::Fail, "both hosts have the same host key", advice));
+            checks.push(Check::new(
+                CheckKind::DistinctHosts,
+                subject,
+                Verdict::Fail,
+                "both hosts have the same host key",
+                advice,
+            ));
         }
     }
     checks

@@ -74,18 +74,18 @@ pub(crate) async fn resolve_revision_bump(
 pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     let name = &snapshot.name;
     let usable = match snapshot.unusable_reason() {
-        None => Check::new("snapshot", name, Verdict::Pass, format!("intact, {} bytes", snapshot.bytes), ""),
+        None => Check::new(CheckKind::Snapshot, name, Verdict::Pass, format!("intact, {} bytes", snapshot.bytes), ""),
         Some(reason) => {
-            Check::new("snapshot", name, Verdict::Fail, reason, "Fix this problem, or choose another snapshot")
+            Check::new(CheckKind::Snapshot, name, Verdict::Fail, reason, "Fix this problem, or choose another snapshot")
         }
     };
     let checksum = match snapshot.etcd_checksum_valid {
-        Some(true) => Check::new("etcd_digest", name, Verdict::Pass, "etcd checksum is valid", ""),
+        Some(true) => Check::new(CheckKind::EtcdDigest, name, Verdict::Pass, "etcd checksum is valid", ""),
         Some(false) => {
-            Check::new("etcd_digest", name, Verdict::Fail, "etcd checksum mismatch", "Choose another snapshot")
+            Check::new(CheckKind::EtcdDigest, name, Verdict::Fail, "etcd checksum mismatch", "Choose another snapshot")
         }
         None => Check::new(
-            "etcd_digest",
+            CheckKind::EtcdDigest,
             name,
             Verdict::Warn,
             "no etcd checksum, which is normal for a copied database file",
@@ -95,10 +95,10 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     let content = match &snapshot.content {
         Some(content) => {
             let keys = pluralize(content.keys.0, "live key");
-            Check::new("content", name, Verdict::Pass, format!("verified: {keys}"), "")
+            Check::new(CheckKind::Content, name, Verdict::Pass, format!("verified: {keys}"), "")
         }
         None => Check::new(
-            "content",
+            CheckKind::Content,
             name,
             Verdict::Warn,
             "content not verified",
@@ -107,19 +107,28 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
         ),
     };
     let advice = "Restart the clients that own leased keys after the restore, so that they write the keys again";
-    let leases = snapshot.guessed_ttl_warning().map(|text| Check::new("lease_ttls", name, Verdict::Warn, text, advice));
+    let leases =
+        snapshot.guessed_ttl_warning().map(|text| Check::new(CheckKind::LeaseTtls, name, Verdict::Warn, text, advice));
     let advice = "Make sure that the control plane has the key that it used when the snapshot was taken";
-    let keys =
-        snapshot.required_keys.iter().map(|key| Check::new("required_key", name, Verdict::Warn, key.warning(), advice));
+    let keys = snapshot
+        .required_keys
+        .iter()
+        .map(|key| Check::new(CheckKind::RequiredKey, name, Verdict::Warn, key.warning(), advice));
     let discarded = snapshot.discarded.then(|| {
         let advice = "Continue only if you want that data back";
-        Check::new("discarded", name, Verdict::Warn, "an earlier restore discarded this snapshot's data", advice)
+        Check::new(
+            CheckKind::Discarded,
+            name,
+            Verdict::Warn,
+            "an earlier restore discarded this snapshot's data",
+            advice,
+        )
     });
     [usable, checksum, content].into_iter().chain(discarded).chain(leases).chain(keys).collect()
 }
 
 pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {
-    Check::new("v2_data", subject, Verdict::Warn, finding, V2_DATA_WARNING)
+    Check::new(CheckKind::V2Data, subject, Verdict::Warn, finding, V2_DATA_WARNING)
 }
 
 /// Returns a message if the snapshot is from a newer minor version than `etcd`. `None` if it is compatible or its
@@ -159,7 +168,7 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
         ),
         (Some(_), None) => (Verdict::Pass, version_message(snapshot, etcd), ""),
     };
-    Check::new(CheckKind::Version.name(), subject, verdict, message, advice)
+    Check::new(CheckKind::Version, subject, verdict, message, advice)
 }
 
 /// Checks that the data directory has space for the uploaded snapshot and the restored database, next to the existing
@@ -172,7 +181,7 @@ pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) 
 pub(crate) fn data_dir_space_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(needed, free, "the data directory");
     Check::new(
-        "disk",
+        CheckKind::Disk,
         subject,
         verdict,
         message,
@@ -182,7 +191,13 @@ pub(crate) fn data_dir_space_check(subject: &str, needed: u64, free: Option<u64>
 
 pub(crate) fn staging_space_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(bytes, free, STAGING_DIR);
-    Check::new("staging_disk", subject, verdict, message, "Free disk space: files are uploaded to this directory first")
+    Check::new(
+        CheckKind::StagingDisk,
+        subject,
+        verdict,
+        message,
+        "Free disk space: files are uploaded to this directory first",
+    )
 }
 
 /// Compares the needed and the free space. Unknown free space is only a warning, so that it cannot block a restore in

@@ -9,7 +9,7 @@ use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan};
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{OperationKind as Kind, Replaces};
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ impl SharedFileImpact {
         let shared: Vec<&str> = used.intersection(replaced).map(String::as_str).collect();
         (!shared.is_empty()).then(|| {
             let message = format!("{} also uses {}, which this operation replaces", other.unit, shared.join(", "));
-            Check::new("shared_files", member, self.verdict, message, self.advice)
+            Check::new(CheckKind::SharedFiles, member, self.verdict, message, self.advice)
         })
     }
 }
@@ -97,7 +97,7 @@ impl Planner {
             plan.checks.extend(result.unwrap_or_else(|error| {
                 let message = format!("cannot list the other etcd units on the host: {error}");
                 let advice = "Check that no other unit uses the files that this operation replaces";
-                vec![Check::new("shared_files", &member.name, Verdict::Warn, message, advice)]
+                vec![Check::new(CheckKind::SharedFiles, &member.name, Verdict::Warn, message, advice)]
             }));
         }
         Ok(())

@@ -79,7 +79,7 @@ fn first_refusal(stops: &[Stop<'_>], observation: &Observation, shutdowns: &[Shu
         if let MembershipChange::Remove(id) = change {
             roster = roster.without(id);
         }
-        Some(Check::new(CheckKind::Quorum.name(), &stop.cluster.name, Verdict::Fail, refusal?, ADVICE))
+        Some(Check::new(CheckKind::Quorum, &stop.cluster.name, Verdict::Fail, refusal?, ADVICE))
     })
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn kubernetes_check(leader: Option<&MemberClient>) -> Option<Ch
     let found = replies.iter().flatten().any(|reply| reply.count > 0);
     let advice = "kube-apiserver compacts etcd every 5 minutes by default. An additional compaction can make its watches and \
                   paginated lists start again";
-    found.then(|| Check::new("kubernetes", "", Verdict::Warn, "Kubernetes manages compaction", advice))
+    found.then(|| Check::new(CheckKind::Kubernetes, "", Verdict::Warn, "Kubernetes manages compaction", advice))
 }
 
 pub(crate) fn has_alarm(context: &PlanningContext, name: &str) -> bool {
@@ -129,7 +129,7 @@ pub(crate) fn defragment(
                 }
                 false => (Verdict::Fail, "Bring the member back online first"),
             };
-            plan.checks.push(Check::new("member_healthy", name, verdict, "the member is not healthy", advice));
+            plan.checks.push(Check::new(CheckKind::MemberHealthy, name, verdict, "the member is not healthy", advice));
             continue;
         };
         let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
@@ -139,7 +139,7 @@ pub(crate) fn defragment(
             format_bytes(in_use),
             fragmentation(size, in_use)
         );
-        plan.checks.push(Check::new("fragmentation", &name, Verdict::Pass, message, ""));
+        plan.checks.push(Check::new(CheckKind::Fragmentation, &name, Verdict::Pass, message, ""));
         plan.checks.push(disk_check(member, disks, space_for_database_copy(in_use), low_disk));
         plan.checks.extend(known_issues_check(&name, &status.version));
         if let Some(reason) = context
@@ -149,7 +149,7 @@ pub(crate) fn defragment(
             .filter(|_| !has_nospace_alarm && !outage)
         {
             let advice = "Bring the other members back online first";
-            plan.checks.push(Check::new(CheckKind::Quorum.name(), &name, Verdict::Fail, reason, advice));
+            plan.checks.push(Check::new(CheckKind::Quorum, &name, Verdict::Fail, reason, advice));
         }
         let free_space_known = disks.get(&member.listed.id).is_some_and(Result::is_ok);
         plan.steps.push(defragment_step(context, member, member_target, free_space_known, has_nospace_alarm || outage));
@@ -169,7 +169,7 @@ fn known_issues_check(member: &str, version: &str) -> Option<Check> {
     (!issues.is_empty()).then(|| {
         let message = format!("etcd {version}: {}", issues.join(". "));
         let advice = "Upgrade etcd first if you can. Otherwise take a snapshot, and choose a time with few writes";
-        Check::new("known_issues", member, Verdict::Warn, message, advice)
+        Check::new(CheckKind::KnownIssues, member, Verdict::Warn, message, advice)
     })
 }
 

@@ -10,12 +10,12 @@ use crate::membership::PlanningContext;
 use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniNode, PatroniScope};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::acceptance::{AUTH_BYPASS, BROKEN_CLIENTS};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_rules::clusters::patroni::{describe_nodes, etcd_requires_login_for_lease_renewal};
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const PATRONI_VERSION_CHECK: &str = BROKEN_CLIENTS.check;
+const PATRONI_VERSION_CHECK: CheckKind = BROKEN_CLIENTS.check;
 
 /// Returns one check for each Patroni cluster. `path` lists the etcd releases of the upgrade, without the current
 /// release.

@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_domain::diff::{DiffChange, DiffLine};
 use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::acceptance::ACCEPT;
-use quorate_domain::operations::plan::{EffectView, PlanView, StartOutcome, Verdict};
+use quorate_domain::operations::plan::{CheckKind, EffectView, PlanView, StartOutcome, Verdict};
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 use quorate_domain::problem::without_subject;
 use serde_json::{Value, json};
@@ -140,9 +140,9 @@ fn describe_plan(plan: &PlanView, verbose: bool) -> String {
             }
         }
     }
-    let keys = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.name == "keys");
+    let keys = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.is(CheckKind::Keys));
     lines.extend(keys.map(|check| format!("\nKeys: {}", check.message)));
-    let causes = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.name == "cause");
+    let causes = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.is(CheckKind::Cause));
     lines.extend(causes.map(|check| format!("\n{}: {}", check.subject, check.message)));
     let passed = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass).count();
     lines.push(format!("\nChecks passed: {passed} of {}", plan.checks.len()));

@@ -31,7 +31,7 @@ pub(super) enum OperationCommand {
         #[command(flatten)]
         args: ActionArgs,
         /// Accept a failed check
-        #[arg(long, value_name = "CHECK", value_parser = [PLAIN_HTTP_CLIENTS.check])]
+        #[arg(long, value_name = "CHECK", value_parser = [PLAIN_HTTP_CLIENTS.check.name()])]
         accept: Option<String>,
     },
     /// List the clients of a waiting enable_tls, and whether they have moved to HTTPS

@@ -33,9 +33,9 @@ const TEMPORARY_CHECKS: [CheckKind; 6] = [
     CheckKind::MembersConfirmed,
     CheckKind::Quorum,
     CheckKind::Patroni,
-    CheckKind::Risk(RebootRisk::Failover),
-    CheckKind::Risk(RebootRisk::Replica),
-    CheckKind::Risk(RebootRisk::Synchronous),
+    CheckKind::Failover,
+    CheckKind::Replica,
+    CheckKind::Synchronous,
 ];
 
 /// Lets the callers for one cluster plan one at a time, so that only the next holder inspects the hosts.

@@ -3,7 +3,6 @@
 //! free text, unless the kind is listed here. The rule needs no stored mark, so it covers the records of every release.
 
 use crate::keys::{KeyLocation, key_locations};
-use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::plan::{Check, CheckKind, EffectView, PlanView};
 use quorate_domain::operations::{LogEntry, LogKind, OperationKind as Kind, OperationSummary};
 use quorate_domain::{Action, ClusterId, Rights, Role};
@@ -23,11 +22,11 @@ const CHECKS_WITHOUT_KEYS: [CheckKind; 8] = [
     CheckKind::Alarms,
     CheckKind::MembersConfirmed,
     CheckKind::Quorum,
-    CheckKind::Risk(RebootRisk::ConsoleHost),
-    CheckKind::Risk(RebootRisk::Firewall),
-    CheckKind::Risk(RebootRisk::Fstab),
-    CheckKind::Risk(RebootRisk::Mount),
-    CheckKind::Risk(RebootRisk::Outage),
+    CheckKind::ConsoleHost,
+    CheckKind::Firewall,
+    CheckKind::Fstab,
+    CheckKind::Mount,
+    CheckKind::Outage,
 ];
 
 /// Hides the text of one operation from one reader.
@@ -72,7 +71,7 @@ impl Redaction {
         if !self.hides_text() || CHECKS_WITHOUT_KEYS.iter().any(|kind| check.is(*kind)) {
             return check.clone();
         }
-        Check::new(&check.name, "", check.verdict, HIDDEN_TEXT, "Ask an admin of the cluster")
+        check.with_result("", check.verdict, HIDDEN_TEXT, "Ask an admin of the cluster")
     }
 
     pub(super) fn hide_in_entry(self, entry: &mut LogEntry) {
@@ -149,6 +148,7 @@ mod tests {
     use quorate_domain::auth::key_rules::KeyRule;
     use quorate_domain::clusters::patroni::PatroniScope;
     use quorate_domain::keys::Key;
+    use quorate_domain::operations::host_maintenance::RebootRisk;
     use quorate_domain::operations::plan::{Confirmation, OperationClass, PlanStep, Verdict};
     use quorate_domain::{ClusterRole, RoleAssignment, Timestamp};
     use quorate_rules::clusters::patroni;
@@ -176,7 +176,7 @@ mod tests {
                 skippable: false,
                 confirmation: None,
             }],
-            checks: vec![Check::new("sample", "", Verdict::Pass, "1 of the 1:\n/pay/roll", "")],
+            checks: vec![Check::new(CheckKind::Sample, "", Verdict::Pass, "1 of the 1:\n/pay/roll", "")],
             warnings: vec!["Deletes 1 of the keys that start with /pay/".into()],
             notes: vec!["Deletes 1 of the keys that start with /pay/".into()],
             point_of_no_return: None,
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn outline_of_a_host_lock_can_be_started_and_followed() {
         let params = json!({"cluster": cluster(1), "host": "h-1", "accept": ["replica"]});
-        let quorum = Check::new("quorum", "orders", Verdict::Fail, "db2 is down", "Start it");
+        let quorum = Check::new(CheckKind::Quorum, "orders", Verdict::Fail, "db2 is down", "Start it");
         let mut lock = plan("maintain_host", params.clone());
         lock.checks = vec![quorum.clone(), RebootRisk::Failover.check(&[], "pay", "pay-1 leads".into(), "Switch pay")];
         lock.steps[0].confirmation = Some(Confirmation { label: "End".into(), prompt: "Resume pay".into() });

@@ -178,14 +178,26 @@ impl Operations {
             {
                 let message = "the paused operation keeps members closed to clients, so this repair cannot finish";
                 let advice = "Fix and start etcd on the member's host, then retry the paused operation";
-                plan.checks.push(Check::new("paused_operation", paused.id.as_str(), Verdict::Fail, message, advice));
+                plan.checks.push(Check::new(
+                    CheckKind::PausedOperation,
+                    paused.id.as_str(),
+                    Verdict::Fail,
+                    message,
+                    advice,
+                ));
                 continue;
             }
 
             if let Some(file) = file_changed_by(&paused, plan).filter(|_| is_revert) {
                 let message = format!("the paused operation has changed {file}, which this revert would replace");
                 let advice = "Roll back the paused operation, or finish it manually and then revert the change";
-                plan.checks.push(Check::new("paused_operation", paused.id.as_str(), Verdict::Fail, message, advice));
+                plan.checks.push(Check::new(
+                    CheckKind::PausedOperation,
+                    paused.id.as_str(),
+                    Verdict::Fail,
+                    message,
+                    advice,
+                ));
                 continue;
             }
 
@@ -202,7 +214,7 @@ impl Operations {
                 Some(OperationKind::MaintainHost) => format!("Tell {}, who holds the lock", paused.actor),
                 _ => format!("Afterwards, plan {} again to complete it", paused.kind),
             };
-            plan.checks.push(Check::new("paused_operation", paused.id.as_str(), verdict, message, &advice));
+            plan.checks.push(Check::new(CheckKind::PausedOperation, paused.id.as_str(), verdict, message, &advice));
         }
         Ok(())
     }

@@ -33,8 +33,8 @@ impl Operations {
         accept: Option<&str>,
     ) -> Result<String, CoreError> {
         if let Some(name) = accept {
-            if name != PLAIN_HTTP_CLIENTS.check || row.kind != OperationKind::EnableTls.name() {
-                let message = format!("Only enable_tls has a check to accept: {}", PLAIN_HTTP_CLIENTS.check);
+            if name != PLAIN_HTTP_CLIENTS.check.name() || row.kind != OperationKind::EnableTls.name() {
+                let message = format!("Only enable_tls has a check to accept: {}", PLAIN_HTTP_CLIENTS.check.name());
                 return Err(Problem::field(ACCEPT, message).into());
             }
             return Ok(format!("{} (accepted: {name})", row.title));

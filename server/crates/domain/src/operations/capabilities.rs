@@ -6,7 +6,7 @@ use crate::clusters::{ClusterMemberRecord, ClusterRecord, Manager, Scheme};
 use crate::etcd::version::Version;
 use crate::operations::OperationKind;
 use crate::operations::kind::properties::{Access, Layouts, Versions};
-use crate::operations::plan::{Check, Verdict};
+use crate::operations::plan::{Check, CheckKind, Verdict};
 use crate::pki::ClusterPki;
 use serde::{Deserialize, Serialize};
 
@@ -91,7 +91,7 @@ pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Che
             (true, false) => (Verdict::Warn, format!("Restricted: {labels}. {reason}")),
             (false, _) => (Verdict::Warn, format!("Not available: {labels}. {reason}")),
         };
-        Check::new("capability", "", verdict, message, remedy)
+        Check::new(CheckKind::Capability, "", verdict, message, remedy)
     };
     groups.into_iter().map(check).collect()
 }

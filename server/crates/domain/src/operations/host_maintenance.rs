@@ -1,7 +1,7 @@
 //! Parameters and results of taking hosts down for patches and reboots.
 
 use super::kind::properties::Changes;
-use super::plan::{Check, Verdict};
+use super::plan::{Check, CheckKind, Verdict};
 use super::{OperationKind, OperationState, OperationSummary};
 use crate::clusters::verdict::HostMaintenance;
 use crate::{ClusterId, HostId, OperationId, UserId};
@@ -87,19 +87,23 @@ impl RebootRisk {
         Self::Fstab,
     ];
 
+    pub fn check_kind(self) -> CheckKind {
+        match self {
+            Self::Outage => CheckKind::Outage,
+            Self::Failover => CheckKind::Failover,
+            Self::Replica => CheckKind::Replica,
+            Self::ConsoleHost => CheckKind::ConsoleHost,
+            Self::Mount => CheckKind::Mount,
+            Self::Firewall => CheckKind::Firewall,
+            Self::Paused => CheckKind::Paused,
+            Self::Synchronous => CheckKind::Synchronous,
+            Self::Fstab => CheckKind::Fstab,
+        }
+    }
+
     /// The name in the API, which is also the name of the check.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Outage => "outage",
-            Self::Failover => "failover",
-            Self::Replica => "replica",
-            Self::ConsoleHost => "console_host",
-            Self::Mount => "mount",
-            Self::Firewall => "firewall",
-            Self::Paused => "paused",
-            Self::Synchronous => "synchronous",
-            Self::Fstab => "fstab",
-        }
+        self.check_kind().name()
     }
 
     pub fn label(self) -> &'static str {
@@ -123,11 +127,11 @@ impl RebootRisk {
 
     /// A failed check, or a warning if this risk is among the `accepted`.
     pub fn check(self, accepted: &[Self], subject: &str, message: String, advice: &str) -> Check {
-        let name = self.name();
+        let (kind, name) = (self.check_kind(), self.name());
         match accepted.contains(&self) {
-            true => Check::new(name, subject, Verdict::Warn, message, "You accepted this risk"),
+            true => Check::new(kind, subject, Verdict::Warn, message, "You accepted this risk"),
             false => {
-                Check::new(name, subject, Verdict::Fail, message, format!("{advice}, or accept the risk “{name}”"))
+                Check::new(kind, subject, Verdict::Fail, message, format!("{advice}, or accept the risk “{name}”"))
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A plan as the user reviews it: steps, effects, checks and warnings. It is rendered from the same data that the
 //! executor runs (`operations::effect`), so equal digests mean equal reviewed content.
 
-use super::host_maintenance::RebootRisk;
+pub use super::check_kind::CheckKind;
 use crate::diff::DiffLine;
 use serde::{Deserialize, Serialize};
 
@@ -29,45 +29,6 @@ pub enum Verdict {
     Fail,
 }
 
-/// The checks that a rule looks for. Other checks have only a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CheckKind {
-    Alarms,
-    ClientPort,
-    Clock,
-    DiskLatency,
-    LastExit,
-    MembersConfirmed,
-    Patroni,
-    PeerPort,
-    Quorum,
-    Risk(RebootRisk),
-    Selinux,
-    UploadedCertificate,
-    Version,
-}
-
-impl CheckKind {
-    /// The name in the API.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Alarms => "alarms",
-            Self::ClientPort => "client_port",
-            Self::Clock => "clock",
-            Self::DiskLatency => "disk_latency",
-            Self::LastExit => "last_exit",
-            Self::MembersConfirmed => "members_confirmed",
-            Self::Patroni => "patroni",
-            Self::PeerPort => "peer_port",
-            Self::Quorum => "quorum",
-            Self::Risk(risk) => risk.name(),
-            Self::Selinux => "selinux",
-            Self::UploadedCertificate => "uploaded_certificate",
-            Self::Version => "version",
-        }
-    }
-}
-
 /// A check with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -86,26 +47,49 @@ pub struct Check {
 }
 
 impl Check {
+    /// `None` for a check of a port, and for a stored check that only an earlier release had.
+    pub fn kind(&self) -> Option<CheckKind> {
+        CheckKind::parse(&self.name)
+    }
+
     pub fn is(&self, kind: CheckKind) -> bool {
         self.name == kind.name()
     }
 
     /// A check that timed out or could not run. It has neither passed nor failed.
-    pub fn undecided(name: &str, subject: impl Into<String>, object: &str, reason: impl std::fmt::Display) -> Self {
+    pub fn undecided(
+        kind: CheckKind,
+        subject: impl Into<String>,
+        object: &str,
+        reason: impl std::fmt::Display,
+    ) -> Self {
         let message = format!("{object} could not be checked: {reason}");
-        Self::new(name, subject, Verdict::Warn, message, "Plan again, or check this yourself before you start")
+        Self::new(kind, subject, Verdict::Warn, message, "Plan again, or check this yourself before you start")
+    }
+
+    /// Creates the check of a port, whose name includes the number.
+    pub fn port(port: u16, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Self {
+        Self::named(format!("port_{port}"), subject.into(), verdict, message.into(), advice.into())
+    }
+
+    /// Creates a check with the same name.
+    pub fn with_result(&self, subject: &str, verdict: Verdict, message: &str, advice: &str) -> Self {
+        Self::named(self.name.clone(), subject.into(), verdict, message.into(), advice.into())
     }
 
     /// Creates a check. The advice is dropped if the check passed.
     pub fn new(
-        name: impl Into<String>,
+        kind: CheckKind,
         subject: impl Into<String>,
         verdict: Verdict,
         message: impl Into<String>,
         advice: impl Into<String>,
     ) -> Self {
-        let advice = if verdict == Verdict::Pass { String::new() } else { advice.into() };
-        Self { name: name.into(), subject: subject.into(), verdict, message: message.into(), advice }
+        Self::named(kind.name().into(), subject.into(), verdict, message.into(), advice.into())
+    }
+
+    fn named(name: String, subject: String, verdict: Verdict, message: String, advice: String) -> Self {
+        Self { name, subject, verdict, message, advice: if verdict == Verdict::Pass { String::new() } else { advice } }
     }
 }
 

@@ -27,8 +27,8 @@ pub const MAX_CLOCK_OFFSET_MILLIS: i64 = 500;
 /// p99 below 10 ms.
 pub const SLOW_DISK_LATENCY_MICROS: u32 = 10_000;
 
-fn check(name: &str, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Check {
-    Check::new(name, subject, verdict, message, advice)
+fn check(kind: CheckKind, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Check {
+    Check::new(kind, subject, verdict, message, advice)
 }
 
 fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
@@ -42,7 +42,7 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts, Verdict::Pass);
     if facts.reboot_required {
         let advice = "If the host has a member, use Reboot hosts on its cluster's Maintenance tab";
-        checks.insert(0, check("reboot_required", &host.name, Verdict::Warn, "updates were installed", advice));
+        checks.insert(0, check(CheckKind::RebootRequired, &host.name, Verdict::Warn, "updates were installed", advice));
     }
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
     if host.operation.is_none() && host.cluster.is_none() {
@@ -57,14 +57,14 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts, if_enforcing: Verdict) 
     let trusted = matches!(host.trust, Trust::Trusted { .. });
     vec![
         check(
-            "trust",
+            CheckKind::HostKey,
             name,
             pass_or(trusted, Verdict::Fail),
             if trusted { "host key trusted" } else { "host key not trusted" },
             "Compare the fingerprint with the key on the host, then trust the key on the host's page",
         ),
         check(
-            "root",
+            CheckKind::Root,
             name,
             pass_or(facts.root, Verdict::Fail),
             if facts.root { "root access available" } else { "no root access" },
@@ -72,14 +72,14 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts, if_enforcing: Verdict) 
              encrypted",
         ),
         check(
-            "arch",
+            CheckKind::Arch,
             name,
             pass_or(facts.arch.is_some(), Verdict::Fail),
             facts.machine.clone(),
             "etcd releases are available for x86_64 and aarch64; select another host",
         ),
         check(
-            "systemd",
+            CheckKind::Systemd,
             name,
             pass_or(facts.systemd.is_some(), Verdict::Fail),
             facts.systemd.map_or("not running as PID 1".to_owned(), |v| format!("systemd {v}")),
@@ -87,7 +87,7 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts, if_enforcing: Verdict) 
         ),
         selinux_check(name, facts, if_enforcing),
         check(
-            CheckKind::Clock.name(),
+            CheckKind::Clock,
             name,
             pass_or(facts.clock_offset_millis.abs() <= MAX_CLOCK_OFFSET_MILLIS, Verdict::Warn),
             format!("{} ms offset from the console", facts.clock_offset_millis),
@@ -95,7 +95,7 @@ fn machine_checks(host: &HostSummary, facts: &HostFacts, if_enforcing: Verdict) 
              second, which affect leases and logs",
         ),
         check(
-            "memory",
+            CheckKind::Memory,
             name,
             pass_or(facts.memory.0 >= 1 << 30, Verdict::Warn),
             format_mib(facts.memory.0),
@@ -116,20 +116,14 @@ fn selinux_check(name: &str, facts: &HostFacts, if_enforcing: Verdict) -> Check 
         }
         mode => (Verdict::Pass, format!("{mode}{config}")),
     };
-    check(
-        CheckKind::Selinux.name(),
-        name,
-        verdict,
-        message,
-        "Omit allow_selinux_enforcing, or disable SELinux on the host",
-    )
+    check(CheckKind::Selinux, name, verdict, message, "Omit allow_selinux_enforcing, or disable SELinux on the host")
 }
 
 fn disk_check(name: &str, disk: &DiskLatency) -> Check {
     // Avoid floats: formatting them adds 10 KiB of WebAssembly.
     let ms = |micros: u32| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
     check(
-        CheckKind::DiskLatency.name(),
+        CheckKind::DiskLatency,
         name,
         pass_or(disk.mean_micros <= SLOW_DISK_LATENCY_MICROS, Verdict::Warn),
         format!(

@@ -5,7 +5,7 @@ use crate::effect::{Effect, Issuer, LaneLocation, PkiWork};
 use crate::error::CallError;
 use crate::plan::Plan;
 use futures::future::join_all;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::tls::{DEFAULT_LIFETIME_DAYS, clock_rejection};
 use quorate_domain::{HostId, Timestamp};
 use quorate_remote::{Command, Host, RemoteError};
@@ -34,8 +34,8 @@ impl Planner {
     async fn clock_check(&self, id: &HostId, name: &str, lifetime_days: u32) -> Option<Check> {
         match self.read_clock(id).await {
             Ok(host_now) => clock_rejection(self.environment.now(), host_now, lifetime_days)
-                .map(|message| Check::new("certificate_dates", name, Verdict::Fail, message, CLOCK_ADVICE)),
-            Err(error) => Some(Check::undecided("certificate_dates", name, "the clock", error)),
+                .map(|message| Check::new(CheckKind::CertificateDates, name, Verdict::Fail, message, CLOCK_ADVICE)),
+            Err(error) => Some(Check::undecided(CheckKind::CertificateDates, name, "the clock", error)),
         }
     }
 

@@ -4,7 +4,7 @@ use super::TlsFiles;
 use crate::effect::Issuer;
 use quorate_domain::Timestamp;
 use quorate_domain::names::is_loopback;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki, Validity};
 
 /// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a
@@ -19,7 +19,7 @@ pub fn issuer(
     now: Timestamp,
 ) -> Result<Issuer, Check> {
     let failed_check =
-        |message: String, advice: &str| Check::new("certificate", member, Verdict::Fail, message, advice);
+        |message: String, advice: &str| Check::new(CheckKind::Certificate, member, Verdict::Fail, message, advice);
     let from_ca = match &pki.current {
         Some(ca) => check_usable(ca, files, now).map(|()| Issuer::Ca(CaSlot::Current)).map_err(|reason| {
             let advice = match ca.validity(now) {

@@ -16,7 +16,7 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::host_maintenance::RebootRisk;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, Host};
 use quorate_rules::hosts::firewall::{PortAccess, RuleLoss};
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl Planner {
     /// The checks of one member. A check that cannot run fails.
     pub(crate) async fn boot_checks(&self, cluster: &ClusterId, name: &str, accepted: &[RebootRisk]) -> Vec<Check> {
         let check = |verdict, message: String| {
-            vec![Check::new("boot", name, verdict, message, "Check the host, then try again")]
+            vec![Check::new(CheckKind::Boot, name, verdict, message, "Check the host, then try again")]
         };
         match self.boot_faults(cluster, name, accepted).await {
             Ok(faults) if faults.is_empty() => check(Verdict::Pass, "the member would start after a boot".into()),
@@ -75,12 +75,14 @@ impl Planner {
 fn start_fault(member: &InspectedMember) -> Option<Check> {
     let name = &member.record.name;
     let Some(cause) = member.diagnosis.blockers().find(|cause| cause.kind != CauseKind::Stopped) else {
-        return member.doubt().map(|cause| Check::new("next_start", name, Verdict::Warn, cause.evidence, cause.advice));
+        return member
+            .doubt()
+            .map(|cause| Check::new(CheckKind::NextStart, name, Verdict::Warn, cause.evidence, cause.advice));
     };
 
     let message = format!("the member would not start again: {}", cause.evidence);
     let advice = if cause.advice.is_empty() { "Correct this first" } else { &cause.advice };
-    Some(Check::new("next_start", name, Verdict::Fail, message, advice))
+    Some(Check::new(CheckKind::NextStart, name, Verdict::Fail, message, advice))
 }
 
 async fn restart_policy_fault(host: &Host, member: &ClusterMemberRecord) -> Result<Option<Check>, CallError> {
@@ -91,19 +93,26 @@ async fn restart_policy_fault(host: &Host, member: &ClusterMemberRecord) -> Resu
     let command = Command::new(service::of(&member.layout).is_enabled_command().argv);
     let is_enabled = host.run(command.root().deadline(TIMEOUT)).await?.status == 0;
     let advice = "Set its restart policy to always or unless-stopped";
-    Ok((!is_enabled)
-        .then(|| Check::new("autostart", &member.name, Verdict::Fail, "the container does not start at boot", advice)))
+    Ok((!is_enabled).then(|| {
+        Check::new(CheckKind::Autostart, &member.name, Verdict::Fail, "the container does not start at boot", advice)
+    }))
 }
 
 fn autostart_faults(inventory: &HostInventory, name: &str) -> Vec<Check> {
     let mut faults = Vec::new();
     for unit in inventory.disabled_units() {
         let message = format!("{unit} does not start at boot");
-        faults.push(Check::new("autostart", name, Verdict::Fail, message, format!("Run `systemctl enable {unit}`")));
+        faults.push(Check::new(
+            CheckKind::Autostart,
+            name,
+            Verdict::Fail,
+            message,
+            format!("Run `systemctl enable {unit}`"),
+        ));
     }
     for container in inventory.ignored_containers() {
         let message = format!("this Podman does not start {container} at boot, because its policy is unless-stopped");
-        faults.push(Check::new("autostart", name, Verdict::Fail, message, "Set its restart policy to always"));
+        faults.push(Check::new(CheckKind::Autostart, name, Verdict::Fail, message, "Set its restart policy to always"));
     }
     faults
 }

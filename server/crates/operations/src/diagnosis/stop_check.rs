@@ -14,7 +14,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_rules::monitoring::diagnosis::{Cause, Remedy, Repair};
 
 /// The failure causes that do not block a restart, because an operation of this kind creates or removes them itself,
@@ -97,7 +97,7 @@ impl InspectedMember {
         let Some(cause) = self.restart_blocker(tolerated) else {
             return self
                 .doubt()
-                .map(|cause| Check::new("next_start", name, Verdict::Warn, cause.evidence, cause.advice));
+                .map(|cause| Check::new(CheckKind::NextStart, name, Verdict::Warn, cause.evidence, cause.advice));
         };
 
         let message = format!("the member would not come back from a restart: {}", cause.evidence);
@@ -105,7 +105,7 @@ impl InspectedMember {
             "" => "Run the fix that the finding on the cluster's overview offers",
             advice => advice,
         };
-        Some(Check::new("next_start", name, Verdict::Fail, message, advice))
+        Some(Check::new(CheckKind::NextStart, name, Verdict::Fail, message, advice))
     }
 
     fn guard_lane(&self, lane: &mut Lane, cluster: &ClusterId, kind: OperationKind) {

@@ -10,7 +10,7 @@ use crate::plan::{Plan, StepRole};
 use crate::service;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::Host;
 use quorate_rules::clusters::expected::VolumeChange;
 use quorate_rules::monitoring::baseline::{Baseline, Moment};
@@ -123,7 +123,7 @@ impl Planner {
                 true => (Verdict::Fail, change.cause().advice),
                 false => (Verdict::Warn, "Continue only if this is the member's new disk".into()),
             };
-            plan.checks.push(Check::new("volume", &member.record.name, verdict, change.evidence(), advice));
+            plan.checks.push(Check::new(CheckKind::Volume, &member.record.name, verdict, change.evidence(), advice));
         }
         Ok(())
     }

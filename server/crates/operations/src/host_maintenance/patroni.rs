@@ -65,7 +65,7 @@ impl Survey {
                 Err(error) => (Verdict::Fail, error.to_string(), "Try again"),
             };
             let message = format!("cannot look for Patroni: {reason}");
-            self.checks.push(Check::new(CheckKind::Patroni.name(), &etcd.name, verdict, message, advice));
+            self.checks.push(Check::new(CheckKind::Patroni, &etcd.name, verdict, message, advice));
         }
         found
     }

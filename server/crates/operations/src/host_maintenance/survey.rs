@@ -9,7 +9,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::host_maintenance::RebootRisk;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::{ClusterId, HostId};
 use quorate_remote::Command;
 use std::time::Duration;
@@ -115,7 +115,10 @@ async fn inspect_host(
         patroni: Vec::new(),
     };
     if let Err(error) = read_boot(planner, &mut host).await {
-        return (host, vec![Check::new("contact", name, Verdict::Fail, error, "Fix the connection to the host")]);
+        return (
+            host,
+            vec![Check::new(CheckKind::Contact, name, Verdict::Fail, error, "Fix the connection to the host")],
+        );
     }
 
     let mut members = Vec::new();

@@ -126,26 +126,26 @@ fn member_record(member: &InspectedMember) -> ClusterMemberRecord {
 fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version) -> Vec<Check> {
     let names: Vec<String> = inspection.members.iter().map(InspectedMember::name).collect();
     let mut checks = Vec::new();
-    let mut check = |name: &str, subject: &str, verdict, message: String, advice: &str| {
-        checks.push(Check::new(name, subject, verdict, message, advice));
+    let mut check = |kind: CheckKind, subject: &str, verdict, message: String, advice: &str| {
+        checks.push(Check::new(kind, subject, verdict, message, advice));
     };
     match (&inspection.offline, &inspection.quorum_confirmation) {
         (Some((source, reason)), _) => check(
-            CheckKind::MembersConfirmed.name(),
+            CheckKind::MembersConfirmed,
             "",
             Verdict::Warn,
             format!("member list read from {source}: {}; cannot query etcd: {reason}", names.join(", ")),
             "The list can be outdated. After adoption, follow the cluster's findings to repair it",
         ),
         (None, Ok(())) => check(
-            CheckKind::MembersConfirmed.name(),
+            CheckKind::MembersConfirmed,
             "",
             Verdict::Pass,
             format!("member list confirmed by a quorum: {}", names.join(", ")),
             "",
         ),
         (None, Err(reason)) => check(
-            CheckKind::MembersConfirmed.name(),
+            CheckKind::MembersConfirmed,
             "",
             Verdict::Warn,
             format!("member list reported by only one member: {}; {reason}", names.join(", ")),
@@ -156,15 +156,15 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
     let verdict = if managed_as.is_some() { Verdict::Fail } else { Verdict::Pass };
     let message = managed_as
         .map_or_else(|| "not managed by this console yet".to_owned(), |name| format!("already managed as {name}"));
-    check("managed", "", verdict, message, "Open that cluster, or remove it from the console first");
+    check(CheckKind::Managed, "", verdict, message, "Open that cluster, or remove it from the console first");
     let (verdict, message) = match version {
         v if v >= Version::OLDEST_MANAGED => (Verdict::Pass, format!("etcd {v} is supported")),
         v => (Verdict::Warn, format!("etcd {v}: monitoring only; membership changes require 3.5 or later")),
     };
-    check(CheckKind::Version.name(), "", verdict, message, "Upgrade etcd before you change the membership");
+    check(CheckKind::Version, "", verdict, message, "Upgrade etcd before you change the membership");
     if let Some(reason) = &inspection.permission_error {
         let advice = "Adopt the cluster with a user that has the root role. This user allows only monitoring, so every snapshot fails";
-        check("rights", "", Verdict::Warn, reason.clone(), advice);
+        check(CheckKind::Permissions, "", Verdict::Warn, reason.clone(), advice);
     }
     checks.extend(inspection.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
     checks.extend(compaction_check(inspection, version));
@@ -177,7 +177,7 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
         if inspection.members[..i].iter().any(|m| m.host.as_ref().is_some_and(|h| h.id == host.id)) {
             let message = format!("{} also hosts another member of this cluster", host.name);
             let advice = "The console supports one member of a cluster per host. Move one of the members first";
-            checks.push(Check::new("one_a_host", member.name(), Verdict::Fail, message, advice));
+            checks.push(Check::new(CheckKind::OneMemberPerHost, member.name(), Verdict::Fail, message, advice));
         }
     }
     checks
@@ -199,58 +199,65 @@ fn compaction_check(inspection: &ClusterInspection, version: Version) -> Option<
     let message =
         format!("auto-compaction is off on {}, so the history grows until it fills the quota", names.join(", "));
     let advice = "Unless a client compacts the history, follow the finding “History is not compacted” after adoption";
-    Some(Check::new("compaction", "", Verdict::Warn, message, advice))
+    Some(Check::new(CheckKind::Compaction, "", Verdict::Warn, message, advice))
 }
 
 fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     let name = member.name();
     let mut checks = Vec::new();
-    let mut check = |check_name: &str, verdict, message: String, advice: &str| {
-        checks.push(Check::new(check_name, name.as_str(), verdict, message, advice));
+    let mut check = |kind: CheckKind, verdict, message: String, advice: &str| {
+        checks.push(Check::new(kind, name.as_str(), verdict, message, advice));
     };
     match (&member.status_error, params.reach) {
-        (None, _) if member.route.is_some() => check("answers", Verdict::Pass, member.client_url.clone(), ""),
-        (None, _) => check("answers", Verdict::Pass, member.client_urls(), ""),
+        (None, _) if member.route.is_some() => {
+            check(CheckKind::Reachability, Verdict::Pass, member.client_url.clone(), "")
+        }
+        (None, _) => check(CheckKind::Reachability, Verdict::Pass, member.client_urls(), ""),
         (Some(reason), ConnectionMode::Ssh) if member.host.is_none() => check(
-            "answers",
+            CheckKind::Reachability,
             Verdict::Warn,
             reason.clone(),
             "Register the member's host so that the console can connect through SSH",
         ),
-        (Some(reason), _) => {
-            check("answers", Verdict::Warn, reason.clone(), "The member is shown as unreachable until it responds")
-        }
+        (Some(reason), _) => check(
+            CheckKind::Reachability,
+            Verdict::Warn,
+            reason.clone(),
+            "The member is shown as unreachable until it responds",
+        ),
     }
     let Some(host) = &member.host else {
         let message = format!("no registered host runs the member at {}", member.client_urls());
         let advice = "To manage this member, register its host. After adoption, select it under Actions → Connection";
-        check("host", Verdict::Warn, message, advice);
+        check(CheckKind::Host, Verdict::Warn, message, advice);
         return checks;
     };
     if let Some(cluster) = &member.other_cluster {
         let advice = "If that cluster no longer exists, remove it from the console first";
         let message = format!("a member of {cluster} uses the same unit or data directory on {}", host.name);
-        check("host", Verdict::Fail, message, advice);
+        check(CheckKind::Host, Verdict::Fail, message, advice);
         return checks;
     }
-    check("host", Verdict::Pass, host.name.clone(), "");
+    check(CheckKind::Host, Verdict::Pass, host.name.clone(), "");
     let config = member.process().and_then(|process| process.config.as_ref());
     match config {
         Some(config) if config.unit.is_empty() => {
             let kind = if config.container().is_some() { "Docker Compose" } else { "static pod" };
-            check("layout", Verdict::Pass, format!("{kind} with {}", config.main_file().path), "")
+            check(CheckKind::Layout, Verdict::Pass, format!("{kind} with {}", config.main_file().path), "")
         }
-        Some(config) => check("layout", Verdict::Pass, format!("{} with {}", config.unit, config.main_file().path), ""),
+        Some(config) => {
+            check(CheckKind::Layout, Verdict::Pass, format!("{} with {}", config.unit, config.main_file().path), "")
+        }
         None => {
             let advice = "The capability checks list the operations that this affects";
-            check("layout", Verdict::Warn, member_record(member).layout.unmanaged_reason, advice);
+            check(CheckKind::Layout, Verdict::Warn, member_record(member).layout.unmanaged_reason, advice);
         }
     }
     if let Some(ignored) = config.map(|config| config.ignored()).filter(|ignored| !ignored.is_empty()) {
         let names: Vec<&str> = ignored.iter().filter_map(|setting| setting.split('=').next()).collect();
         let message = format!("etcd ignores {} because it uses a configuration file", names.join(", "));
         check(
-            "dead_settings",
+            CheckKind::IgnoredSettings,
             Verdict::Warn,
             message,
             "Move the settings that you need into the configuration file and remove the others",
@@ -259,7 +266,7 @@ fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     if !member.other_tools.is_empty() {
         let message = format!("possibly also managed by {}", member.other_tools.join(", "));
         let advice = "Another tool can overwrite the console's changes. Manage this etcd with only one tool";
-        check("others", Verdict::Warn, message, advice);
+        check(CheckKind::OtherTools, Verdict::Warn, message, advice);
     }
     checks
 }

@@ -14,7 +14,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::cleanup::{CleanUpParams, Leftover, LeftoverKind, Leftovers, host_of_item};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::{format_bytes, pluralize};
 use std::collections::BTreeSet;
 
@@ -50,12 +50,14 @@ fn build_plan(
     for id in &params.items {
         match select(found, id) {
             Ok(item) => items.push(item),
-            Err((subject, reason)) => checks.push(Check::new("item", subject, Verdict::Fail, reason, DESELECT_ADVICE)),
+            Err((subject, reason)) => {
+                checks.push(Check::new(CheckKind::Item, subject, Verdict::Fail, reason, DESELECT_ADVICE))
+            }
         }
     }
     for item in &items {
         let message = format!("{}, {}: {}", item.kind.label(), format_bytes(item.bytes.0), item.paths.join(", "));
-        checks.push(Check::new("item", item.location.as_str(), Verdict::Pass, message, ""));
+        checks.push(Check::new(CheckKind::Item, item.location.as_str(), Verdict::Pass, message, ""));
     }
 
     // Claiming the clusters keeps reverts out, and applies their two-person rules and maintenance windows.

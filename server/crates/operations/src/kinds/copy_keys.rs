@@ -12,7 +12,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{CopyKeysParams, ImportMode, Key};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 const KIND: OperationKind = OperationKind::CopyKeys;
 
@@ -109,7 +109,7 @@ fn build_plan(
     ));
     let message =
         format!("{} in {}; {}", bulk::describe_keys(source.keys, &params.prefix), from.name, source.size_summary());
-    plan.checks.push(Check::new("source", &from.name, Verdict::Pass, message, ""));
+    plan.checks.push(Check::new(CheckKind::Source, &from.name, Verdict::Pass, message, ""));
     plan.notes.push(format!("Source: {}.", describe_location(from, &params.prefix)));
     plan.notes.push(format!("Destination: {}.", describe_location(to, params.destination_prefix())));
     plan.notes.extend((revision.0 > 0).then(|| format!("The keys are copied as they were at revision {revision}.")));

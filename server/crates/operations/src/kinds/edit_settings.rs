@@ -17,7 +17,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::LOW_QUOTA;
 use quorate_domain::operations::membership::{ClusterSettings, SettingsParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
@@ -96,7 +96,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams, outdated: &[St
             }
             Err(reason) => {
                 let advice = "All members must receive the same settings. Fix this problem first";
-                plan.checks.push(Check::new("etcd_conf", member.name(), Verdict::Fail, reason, advice));
+                plan.checks.push(Check::new(CheckKind::EtcdConf, member.name(), Verdict::Fail, reason, advice));
             }
         }
     }
@@ -289,7 +289,7 @@ pub(crate) mod tests {
             let params =
                 SettingsParams { cluster: context.record.id.clone(), settings, accept_low_quota, token: "tok".into() };
             let checks = build_plan(&context, &params, &[]).expect("a plan").checks;
-            checks.iter().find(|check| check.name == LOW_QUOTA.check).map(|check| check.verdict)
+            checks.iter().find(|check| check.is(LOW_QUOTA.check)).map(|check| check.verdict)
         };
         assert_eq!(verdict("4294967296", false), None);
         assert_eq!(verdict("3221225472", false), Some(Verdict::Fail));

@@ -19,7 +19,7 @@ use crate::steps::ReversibleActions;
 use quorate_domain::clusters::{ClusterMemberRecord, Scheme};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Confirmation, Verdict};
 use quorate_domain::operations::tls::TlsParams;
 use quorate_domain::pki::CaSlot;
 use stages::{MigrationStages, is_plain_http, to_https, urls, uses_tls};
@@ -51,7 +51,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
             Ok(stages) => members.push(MigratingMember { node, cluster_member, stages }),
             Err(reason) => {
                 let advice = "Enabling TLS changes the member's settings. Fix this problem first";
-                plan.checks.push(Check::new("etcd_conf", node.name(), Verdict::Fail, reason, advice));
+                plan.checks.push(Check::new(CheckKind::EtcdConf, node.name(), Verdict::Fail, reason, advice));
             }
         }
     }
@@ -112,18 +112,18 @@ impl MigratingMember<'_> {
         let peer_urls = &self.cluster_member.listed.peer_urls;
         let learners_are_safe =
             survey.context.observation.as_ref().is_ok_and(|observation| observation.can_update_learner_peer_url());
-        let (name, message, advice) = if !self.has_plain_peer_url() {
+        let (kind, message, advice) = if !self.has_plain_peer_url() {
             return None;
         } else if peer_urls.len() > 1 {
             let message = format!("the member has several peer URLs: {}", peer_urls.join(", "));
-            ("urls", message, "Remove all but one with etcdctl member update")
+            (CheckKind::Urls, message, "Remove all but one with etcdctl member update")
         } else if !membership::is_voter(self.cluster_member) && !learners_are_safe {
             let message = format!("the member is a learner, and {LEARNER_PROMOTION_BUG}");
-            ("learner", message, "Promote or remove the learner first")
+            (CheckKind::Learner, message, "Promote or remove the learner first")
         } else {
             return None;
         };
-        Some(Check::new(name, self.node.name(), Verdict::Fail, message, advice))
+        Some(Check::new(kind, self.node.name(), Verdict::Fail, message, advice))
     }
 
     /// Returns a failed check if the member has a certificate that the console's CA did not issue, and the migration
@@ -145,7 +145,13 @@ impl MigratingMember<'_> {
             files.pairs.iter().find(|pair| pair.sides.iter().any(affected) && !issued_by_console_ca(&pair.info.pem))?;
         let message =
             format!("{} was issued by \"{}\", which is not the console's CA", pair.certificate, pair.info.issuer);
-        Some(Check::new("certificate", self.node.name(), Verdict::Fail, message, "Import that CA on the Security tab"))
+        Some(Check::new(
+            CheckKind::Certificate,
+            self.node.name(),
+            Verdict::Fail,
+            message,
+            "Import that CA on the Security tab",
+        ))
     }
 }
 

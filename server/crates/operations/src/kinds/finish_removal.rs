@@ -19,7 +19,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_task::{FinishRemovalParams, HostTask};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::Command;
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -212,7 +212,7 @@ impl MembershipStatus {
                 "Check the member list manually before you start",
             ),
         };
-        Check::new("not_a_member", member, verdict, message, advice)
+        Check::new(CheckKind::NotAMember, member, verdict, message, advice)
     }
 }
 
@@ -221,7 +221,7 @@ fn host_reachable_check(host: &HostSummary, state: &Result<LeftoverInstallation,
         Ok(_) => (Verdict::Pass, "reachable".to_owned()),
         Err(reason) => (Verdict::Fail, reason.to_string()),
     };
-    Check::new("contact", &host.name, verdict, message, "The console retries until the host is back online")
+    Check::new(CheckKind::Contact, &host.name, verdict, message, "The console retries until the host is back online")
 }
 
 fn host_unused_check(host: &HostSummary) -> Check {
@@ -236,13 +236,13 @@ fn host_unused_check(host: &HostSummary) -> Check {
         ),
         (None, None) => (Verdict::Pass, "no operation or member uses the removed member's files".to_owned(), ""),
     };
-    Check::new("free_host", &host.name, verdict, message, advice)
+    Check::new(CheckKind::FreeHost, &host.name, verdict, message, advice)
 }
 
 /// Checks that the etcd installation on the host is the removed member's.
 fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverInstallation, CallError>) -> Check {
     let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
-    let check = |verdict, message: String| Check::new("whose_etcd", &host.name, verdict, message, advice);
+    let check = |verdict, message: String| Check::new(CheckKind::MemberIdentity, &host.name, verdict, message, advice);
     let Ok(state) = state else { return check(Verdict::Fail, "cannot inspect the host".into()) };
     // After a quorum recovery, excluded members can regain their old quorum and serve requests. They must still be
     // fenced, so they are identified by their configuration alone.

@@ -10,7 +10,7 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportKeysParams, ImportMode};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_keys::bulk::ImportRules;
 
 const KIND: OperationKind = OperationKind::ImportKeys;
@@ -31,7 +31,7 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
     let mut plan = build_plan(&record, &params, forecast)?;
     planner.confirm_if_most_keys(&mut plan, &record, overwrites, params.revision).await;
     if let Some(report) = stored.file.parsed {
-        plan.checks.push(Check::new("format", "", Verdict::Pass, report.summary(), ""));
+        plan.checks.push(Check::new(CheckKind::Format, "", Verdict::Pass, report.summary(), ""));
         plan.warnings
             .splice(..0, report.warnings.into_iter().map(|warning| crate::plan::Warning::Risk(warning.message)));
     }

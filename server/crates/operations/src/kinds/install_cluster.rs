@@ -16,7 +16,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::url_host;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_rules::backups::continuous::RecordingObstacle;
 
 mod steps;
@@ -98,7 +98,7 @@ pub(super) async fn backup_check(planner: &Planner, wants_backups: bool) -> Opti
     }
     let problem = planner.snapshots.backup_storage_problem().await?;
     let advice = "Add or repair backup storage on the Backups page. Otherwise, the cluster gets no backups";
-    Some(Check::new("daily_backup", "", Verdict::Warn, problem, advice))
+    Some(Check::new(CheckKind::DailyBackup, "", Verdict::Warn, problem, advice))
 }
 
 fn title(params: &InstallParams) -> String {

@@ -25,7 +25,7 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::UNSAFE_DISK;
 use quorate_domain::operations::moves::MoveDataParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use std::collections::BTreeSet;
 use std::path::Path;
 use transfer::{Transfer, has_files_guard, is_copying};
@@ -96,12 +96,12 @@ fn build_plan(
         let result = planned.and_then(|planned| planned.add_to(&mut plan, context, &mut records, params));
         if let Err(reason) = result {
             let advice = "Correct this, or leave the member out";
-            plan.checks.push(Check::new("settings", member.name(), Verdict::Fail, reason.to_string(), advice));
+            plan.checks.push(Check::new(CheckKind::Settings, member.name(), Verdict::Fail, reason.to_string(), advice));
         }
     }
     if plan.steps.is_empty() && plan.can_start() {
         plan.checks.push(Check::new(
-            "destination",
+            CheckKind::Destination,
             "",
             Verdict::Fail,
             "the data is already there",
@@ -230,7 +230,7 @@ impl<'a> Move<'a> {
         let paths = Vec::from_iter(new_config.required_paths().into_iter().filter(|path| self.is_left(path)));
         let message = format!("after the move, etcd still needs {}", paths.join(", "));
         let advice = "Keep the old disk and directory until the unit and etcd's settings no longer name these paths";
-        (!paths.is_empty()).then(|| Check::new("old_disk", self.member.name(), Verdict::Warn, message, advice))
+        (!paths.is_empty()).then(|| Check::new(CheckKind::OldDisk, self.member.name(), Verdict::Warn, message, advice))
     }
 
     fn new_roots(&self) -> BTreeSet<String> {

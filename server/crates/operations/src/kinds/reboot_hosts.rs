@@ -8,7 +8,7 @@ use crate::membership;
 use crate::plan::{Plan, Step};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootHostsParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 /// The host compares the boot ID itself, so that no repetition can reboot it twice.
 const REBOOT_SCRIPT: &str = r#"[ "$(cat /proc/sys/kernel/random/boot_id)" = "$1" ] || exit 0
@@ -33,7 +33,7 @@ pub(crate) fn build_plan(survey: &Survey, params: &RebootHostsParams) -> Result<
 
     for member in context.members.iter().filter(|member| member.host.is_none() && params.hosts.is_empty()) {
         let message = "the member's host is not registered, and is not rebooted";
-        plan.checks.push(Check::new("host", member.name(), Verdict::Warn, message, "Reboot it afterwards"));
+        plan.checks.push(Check::new(CheckKind::Host, member.name(), Verdict::Warn, message, "Reboot it afterwards"));
     }
 
     for host in reboot_order(survey) {
@@ -42,7 +42,13 @@ pub(crate) fn build_plan(survey: &Survey, params: &RebootHostsParams) -> Result<
             && !host.summary.clusters.contains(&context.record.id)
         {
             let message = format!("found no member or Patroni node of {} on the host", context.record.name);
-            plan.checks.push(Check::new("host", &host.summary.name, Verdict::Fail, message, "Exclude the host"));
+            plan.checks.push(Check::new(
+                CheckKind::Host,
+                &host.summary.name,
+                Verdict::Fail,
+                message,
+                "Exclude the host",
+            ));
         }
 
         let primaries = host.primary_checks(&params.accept);

@@ -15,7 +15,7 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::quorum::{MembershipChange, Roster, Tolerance};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RemoveMemberParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 const KIND: OperationKind = OperationKind::RemoveMember;
 
@@ -206,7 +206,7 @@ pub(super) fn manual_cleanup_check(member: &ClusterMember) -> Option<Check> {
             ),
             (Ok(()), _) => return None,
         };
-    Some(Check::new("contact", member.name(), Verdict::Warn, reason, advice))
+    Some(Check::new(CheckKind::Contact, member.name(), Verdict::Warn, reason, advice))
 }
 
 fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[String]) -> Vec<Warning> {

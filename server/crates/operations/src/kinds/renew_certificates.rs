@@ -110,7 +110,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     if plan.steps.is_empty() {
         let message = "there is no certificate to renew";
         let advice = "See the other checks, or the expiry dates on the Security tab";
-        plan.checks.push(Check::new("renewal", "", Verdict::Fail, message, advice));
+        plan.checks.push(Check::new(CheckKind::Renewal, "", Verdict::Fail, message, advice));
         return Ok(plan);
     }
     let agreement_wait =
@@ -204,7 +204,7 @@ fn auto_tls_checks(node: &Node) -> Vec<Check> {
             if prefix.is_empty() {
                 advice.push_str(". Enter the members' new certificates as CA certificates under Actions → Connection");
             }
-            checks.push(Check::new("auto_tls", node.name(), Verdict::Warn, message, advice.as_str()));
+            checks.push(Check::new(CheckKind::AutoTls, node.name(), Verdict::Warn, message, advice.as_str()));
         }
     }
     checks
@@ -260,7 +260,7 @@ fn with_requested_names(node: &Node, pair: &KeyPairFiles, params: &RenewParams) 
     match hosts.find(|host| quorate_pki::covers(&pair.info, host) && !quorate_pki::covers(&new.info, host)) {
         Some(host) => {
             let message = format!("the member's URLs need the name {host}");
-            Err(Check::new("certificate", node.name(), Verdict::Fail, message, "Keep this name"))
+            Err(Check::new(CheckKind::Certificate, node.name(), Verdict::Fail, message, "Keep this name"))
         }
         None => Ok(new),
     }
@@ -268,7 +268,8 @@ fn with_requested_names(node: &Node, pair: &KeyPairFiles, params: &RenewParams) 
 
 /// The source of a replacement certificate that every verifier of `pair` accepts.
 fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles, params: &RenewParams) -> Result<Issuer, Check> {
-    let failed = |message: String, advice: &str| Check::new("certificate", node.name(), Verdict::Fail, message, advice);
+    let failed =
+        |message: String, advice: &str| Check::new(CheckKind::Certificate, node.name(), Verdict::Fail, message, advice);
     if let Some(file) = node.expired_ca_file(survey.now) {
         let advice = "A renewal cannot outlast the CA. Rotate the CA instead (rotate_ca)";
         return Err(failed(format!("the CA in {} has expired", file.path), advice));
@@ -321,7 +322,7 @@ fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo, token: 
         let verdict = if certificate.is_valid_at(survey.now) { Verdict::Warn } else { Verdict::Fail };
         let message = "the console has no valid CA that the members trust, so it cannot renew its own certificate";
         let advice = "Import the CA, or enter a new client certificate under Actions → Connection";
-        return Err(Check::new("console_certificate", "", verdict, message, advice));
+        return Err(Check::new(CheckKind::ConsoleCertificate, "", verdict, message, advice));
     };
 
     let (target, extra_pem) = (survey.target(), survey.pki.console_trust.clone());

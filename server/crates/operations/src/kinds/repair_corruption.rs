@@ -138,7 +138,7 @@ fn build_plan(
             plan.steps.push(step(&format!("prepare_{}", member.name()), &title, prepare));
             if let Err(reason) = add_rebuild_steps(&mut plan, context, &target, member, &params.token) {
                 let advice = "Fix this problem, or replace the member on another host";
-                plan.checks.push(Check::new("etcd_conf", member.name(), Verdict::Fail, reason, advice));
+                plan.checks.push(Check::new(CheckKind::EtcdConf, member.name(), Verdict::Fail, reason, advice));
             }
         }
     }
@@ -153,7 +153,7 @@ fn build_plan(
         let remaining = context.roster.without(first.listed.id);
         if let Some(reason) = remaining.evaluate(&quorum::MembershipChange::AddLearner).refused {
             plan.checks.push(Check::new(
-                CheckKind::Quorum.name(),
+                CheckKind::Quorum,
                 "",
                 Verdict::Fail,
                 reason,
@@ -205,7 +205,7 @@ fn hash_check(
         }
     };
     let verdict = if advice.is_some() { Verdict::Fail } else { Verdict::Pass };
-    Check::new("consistency", "", verdict, report.summary(), advice.unwrap_or_default())
+    Check::new(CheckKind::Consistency, "", verdict, report.summary(), advice.unwrap_or_default())
 }
 
 /// The settings with which etcd joins the cluster from an empty data directory.

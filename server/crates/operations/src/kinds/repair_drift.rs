@@ -18,7 +18,7 @@ use crate::steps::{ReversibleActions, start_marker};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RepairParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_rules::monitoring::diagnosis::{Remedy, Repair};
 
 const KIND: OperationKind = OperationKind::RepairDrift;
@@ -107,7 +107,13 @@ fn build_plan(
         let name = &member.record.name;
         match work {
             Ok(work) => {
-                plan.checks.push(Check::new("cause", name, Verdict::Pass, format!("to repair: {evidence}"), ""));
+                plan.checks.push(Check::new(
+                    CheckKind::Cause,
+                    name,
+                    Verdict::Pass,
+                    format!("to repair: {evidence}"),
+                    "",
+                ));
                 let (marker, not_started) = start_marker(&params.token, "repair");
                 let lane = Lane::new(LaneLocation::for_host(host), marker.then(work.clone()));
                 lanes.push(Lane { undo_unless: Some(not_started), ..lane });
@@ -115,7 +121,13 @@ fn build_plan(
             }
             Err(reason) => {
                 let message = format!("{evidence}, and this cannot be repaired: {reason}");
-                plan.checks.push(Check::new("cause", name, Verdict::Fail, message, "Repair this member manually"));
+                plan.checks.push(Check::new(
+                    CheckKind::Cause,
+                    name,
+                    Verdict::Fail,
+                    message,
+                    "Repair this member manually",
+                ));
             }
         }
         members_to_start.extend((repair.needs_start() && member.diagnosis.can_start_after_repair()).then_some(*member));
@@ -186,14 +198,14 @@ fn add_drift_steps(plan: &mut Plan, inspection: &DriftInspection, params: &Repai
             Err(reason) => {
                 let (message, advice) =
                     (format!("cannot be repaired: {reason}"), "Repair this member manually, or leave it unchanged");
-                plan.checks.push(Check::new("etcd_conf", member.name(), Verdict::Warn, message, advice));
+                plan.checks.push(Check::new(CheckKind::EtcdConf, member.name(), Verdict::Warn, message, advice));
             }
         }
     }
     if lanes.is_empty() {
         let advice =
             if has_other_fault { "Follow the finding on the cluster's overview" } else { "No repair is needed" };
-        plan.checks.push(Check::new("drift", "", Verdict::Fail, "no repairable drift found", advice));
+        plan.checks.push(Check::new(CheckKind::Drift, "", Verdict::Fail, "no repairable drift found", advice));
     }
     let target = context.target();
     plan.steps = vec![

@@ -17,7 +17,7 @@ use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::clusters::verdict::{MemberVerdict, VerdictState};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::{ReplaceMemberParams, check_new_members};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use std::collections::BTreeMap;
 
 const KIND: OperationKind = OperationKind::ReplaceMember;
@@ -181,7 +181,7 @@ fn dead_member_check(member: &ClusterMember, judged: Option<&MemberVerdict>, cor
             "The host may only be rebooting. Replace the member only if you know that it will not come back",
         ),
     };
-    Check::new("death", member.name(), verdict, message, advice)
+    Check::new(CheckKind::MemberState, member.name(), verdict, message, advice)
 }
 
 /// The quorum checks for each removal in order, and for adding the learner.

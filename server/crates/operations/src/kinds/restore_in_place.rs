@@ -165,20 +165,21 @@ fn build_plan(
 
 fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump) -> Vec<Check> {
     let name = &member_host.host.name;
-    let check = |key: &str, verdict, message: String, advice: &str| Check::new(key, name, verdict, message, advice);
+    let check =
+        |kind: CheckKind, verdict, message: String, advice: &str| Check::new(kind, name, verdict, message, advice);
     let inspection = match &member_host.inspection {
         Ok(inspection) => inspection,
         Err(reason) => {
             let advice =
                 "A restore must include all members. Fix this problem, or use quorum recovery without this member";
-            return vec![check("contact", Verdict::Fail, reason.to_string(), advice)];
+            return vec![check(CheckKind::Contact, Verdict::Fail, reason.to_string(), advice)];
         }
     };
     let state = if inspection.running { "reachable; etcd is running" } else { "reachable; etcd is not running" };
-    let mut checks = vec![check("contact", Verdict::Pass, state.into(), "")];
+    let mut checks = vec![check(CheckKind::Contact, Verdict::Pass, state.into(), "")];
     match (inspection.etcd_version, inspection.etcdutl_version) {
         (None, _) => {
-            checks.push(check(CheckKind::Version.name(), Verdict::Fail, "etcd not found".into(), "Install etcd first"))
+            checks.push(check(CheckKind::Version, Verdict::Fail, "etcd not found".into(), "Install etcd first"))
         }
         (Some(etcd), etcdutl) => {
             checks.push(restoring::version_check(name, snapshot, etcd, bump));
@@ -186,15 +187,15 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
                 "Install etcdutl from the same release next to etcd, or add that release to the download source";
             checks.push(match etcdutl {
                 Some(etcdutl) if etcdutl == etcd => {
-                    check("etcdutl", Verdict::Pass, format!("{}, version {etcdutl}", inspection.etcdutl), "")
+                    check(CheckKind::Etcdutl, Verdict::Pass, format!("{}, version {etcdutl}", inspection.etcdutl), "")
                 }
                 Some(etcdutl) => check(
-                    "etcdutl",
+                    CheckKind::Etcdutl,
                     Verdict::Fail,
                     format!("etcdutl version {etcdutl} does not match etcd version {etcd}"),
                     advice,
                 ),
-                None => check("etcdutl", Verdict::Fail, "etcdutl not found".into(), advice),
+                None => check(CheckKind::Etcdutl, Verdict::Fail, "etcdutl not found".into(), advice),
             });
         }
     }
@@ -203,7 +204,7 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
     if inspection.owner.is_empty() {
         let message = format!("{} not found", member_host.member.data_dir);
         checks.push(check(
-            "data_dir",
+            CheckKind::DataDir,
             Verdict::Fail,
             message,
             "Create the directory and make the etcd service user its owner",
@@ -212,11 +213,11 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
     if inspection.held {
         let message = "an unfinished operation blocks etcd from starting".to_owned();
         let advice = "A completed restore removes the block. A rollback leaves it in place";
-        checks.push(check("held", Verdict::Warn, message, advice));
+        checks.push(check(CheckKind::StartupBlock, Verdict::Warn, message, advice));
     }
     if inspection.token_used {
         let message = "an earlier operation already used this token on the host".to_owned();
-        checks.push(check("token_used", Verdict::Fail, message, "Omit the token to generate a new one"));
+        checks.push(check(CheckKind::TokenUsed, Verdict::Fail, message, "Omit the token to generate a new one"));
     }
     checks
 }

@@ -23,7 +23,7 @@ use quorate_domain::etcd::conf::InitialState;
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::restore::{RestoreNewParams, RestorePurpose};
 use std::collections::BTreeMap;
 
@@ -166,7 +166,7 @@ fn build_plan(
         let message = format!("etcdutl not found, and the console cannot download etcd {}", install.version());
         let advice =
             "Install etcdutl from the same release next to etcd, or use a download URL that the console can reach";
-        is_missing.then(|| Check::new("etcdutl", &host.name, Verdict::Fail, message, advice))
+        is_missing.then(|| Check::new(CheckKind::Etcdutl, &host.name, Verdict::Fail, message, advice))
     }));
     checks.push(isolation_check(&target, install, existing_clusters));
     checks.extend(ca.check());
@@ -214,9 +214,15 @@ fn isolation_check(target: &ClusterTarget, install: &InstallParams, existing_clu
             let message = format!("{} already uses this token or one of these peer URLs", other.name);
             let advice = "Choose other hosts or ports, and omit the token. To rebuild a lost cluster at its own \
                 addresses, choose Recover cluster on its page (rescue_cluster)";
-            Check::new("apart", "", Verdict::Fail, message, advice)
+            Check::new(CheckKind::Isolation, "", Verdict::Fail, message, advice)
         }
-        None => Check::new("apart", "", Verdict::Pass, "no other cluster uses this token or these peer URLs", ""),
+        None => Check::new(
+            CheckKind::Isolation,
+            "",
+            Verdict::Pass,
+            "no other cluster uses this token or these peer URLs",
+            "",
+        ),
     }
 }
 

@@ -177,7 +177,7 @@ fn version_check(member_host: &MemberHost, saved: &PreRestoreState) -> Option<Ch
         Ordering::Less => format!("Upgrade the cluster to etcd {major}.{minor} first"),
     };
     let message = format!("the pre-restore data is from etcd {major}.{minor}, but the member runs {installed}");
-    Some(Check::new(CheckKind::Version.name(), &member_host.host.name, Verdict::Fail, message, &advice))
+    Some(Check::new(CheckKind::Version, &member_host.host.name, Verdict::Fail, message, &advice))
 }
 
 fn host_check(member_host: &MemberHost, saved: &PreRestoreState) -> Check {
@@ -186,22 +186,26 @@ fn host_check(member_host: &MemberHost, saved: &PreRestoreState) -> Check {
     let missing = |part: &str| {
         let message = format!("this restore can no longer be reverted: pre-restore {part} not found");
         let advice = "Either no restore is in effect, or a cleanup deleted these files. Restore a snapshot instead";
-        Check::new("kept", name, Verdict::Fail, message, advice)
+        Check::new(CheckKind::PreRestoreData, name, Verdict::Fail, message, advice)
     };
     match (&member_host.inspection, &saved.config) {
-        (Err(reason), _) => Check::new("contact", name, Verdict::Fail, reason, advice),
+        (Err(reason), _) => Check::new(CheckKind::Contact, name, Verdict::Fail, reason, advice),
         (Ok(inspection), _) if !inspection.has_moved_aside_data => missing("data"),
         (Ok(_), None) => missing("configuration"),
         // The old data would start without its WAL.
-        (Ok(inspection), Some(saved)) if saved.get("wal-dir") != inspection.config.get("wal-dir") => {
-            Check::new("kept", name, Verdict::Fail, "the WAL has moved since the restore", USE_SNAPSHOT_ADVICE)
-        }
+        (Ok(inspection), Some(saved)) if saved.get("wal-dir") != inspection.config.get("wal-dir") => Check::new(
+            CheckKind::PreRestoreData,
+            name,
+            Verdict::Fail,
+            "the WAL has moved since the restore",
+            USE_SNAPSHOT_ADVICE,
+        ),
         // The old data and listeners would not match the URLs in the inventory, for example after TLS was enabled.
         (Ok(inspection), Some(saved))
             if URL_SETTINGS.iter().any(|key| saved.get(key) != inspection.config.get(key)) =>
         {
             Check::new(
-                "kept",
+                CheckKind::PreRestoreData,
                 name,
                 Verdict::Fail,
                 "the member's URLs have changed since the restore",
@@ -209,7 +213,13 @@ fn host_check(member_host: &MemberHost, saved: &PreRestoreState) -> Check {
             )
         }
         (Ok(inspection), Some(saved)) => match reverted_config(inspection.open_config(), saved) {
-            Ok(_) => Check::new("kept", name, Verdict::Pass, "pre-restore data and configuration found", ""),
+            Ok(_) => Check::new(
+                CheckKind::PreRestoreData,
+                name,
+                Verdict::Pass,
+                "pre-restore data and configuration found",
+                "",
+            ),
             Err(reason) => unusable_config_check(name, reason),
         },
     }
@@ -226,7 +236,7 @@ fn member_count_check(record: &ClusterRecord, saved: &PreRestoreState) -> Option
             record.members.len()
         );
         let advice = "Only a restore of the same members can be reverted";
-        Check::new("same_members", "", Verdict::Fail, message, advice)
+        Check::new(CheckKind::SameMembers, "", Verdict::Fail, message, advice)
     })
 }
 

@@ -25,14 +25,14 @@ use decision::{Decision, Inputs};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::revert::RevertChangeParams;
 use quorate_rules::clusters::config::quota_bytes;
 use quorate_rules::operations::revert::Reason;
 use quorate_rules::operations::revert::rule::Restart;
 use std::collections::BTreeSet;
 
-const CHECK: &str = "revert";
+const CHECK: CheckKind = CheckKind::Revert;
 /// Succeeds if the file `$1` is absent, or if the command after it succeeds.
 const ABSENT_OR_SCRIPT: &str = r#"[ ! -e "$1" ] || { shift; "$@"; }"#;
 
@@ -174,7 +174,7 @@ fn add_checks(plan: &mut Plan, reverts: &[Revert], unchanged: &[Revert], refusal
         let effect =
             if *restart == Restart::None { ". etcd has not applied the change, so it keeps running" } else { "" };
         let message = format!("to revert: {}{settings}{effect}", paths.join(", "));
-        plan.checks.push(Check::new("cause", name, Verdict::Pass, message, ""));
+        plan.checks.push(Check::new(CheckKind::Cause, name, Verdict::Pass, message, ""));
         plan.checks.extend(checks.iter().cloned());
     }
     for Revert { name, kept, .. } in reverts.iter().chain(unchanged) {

@@ -7,7 +7,7 @@ use crate::membership::{self, PlanningContext};
 use crate::plan::Plan;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RestartParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 const KIND: OperationKind = OperationKind::RollingRestart;
 
@@ -38,7 +38,7 @@ fn build_plan(context: &PlanningContext, params: &RestartParams) -> Result<Plan,
                 Some(_) => "Restart this member with the tool that starts its etcd, or exclude this member",
                 None => "Fix the connection to the host, or exclude this member",
             };
-            plan.checks.push(Check::new("contact", member.name(), Verdict::Fail, reason, advice));
+            plan.checks.push(Check::new(CheckKind::Contact, member.name(), Verdict::Fail, reason, advice));
         }
     }
     plan.steps.push(membership::verify_step(&target, &down, &context.learner_names(), "rolling-restart"));

@@ -12,7 +12,7 @@ use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::steps::{ReversibleActions, files};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::CA_WITHOUT_OVERLAP;
-use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Confirmation, Verdict};
 use quorate_domain::operations::tls::TlsParams;
 use quorate_domain::pki::CaSlot;
 use std::collections::BTreeSet;
@@ -78,8 +78,9 @@ fn system_trust_store_check(node: &Node) -> Option<Check> {
     let uses_system_store = verifies_peers && node.trusted_ca_file(TlsSide::Peer).is_none()
         || node.files.trust.iter().any(|file| file.cas.len() > MAX_CAS_PER_TRUST_FILE);
     let advice = "Set trusted-ca-file and peer-trusted-ca-file to a file that only etcd uses";
-    uses_system_store
-        .then(|| Check::new("trust", node.name(), Verdict::Fail, "the member uses the system's trust store", advice))
+    uses_system_store.then(|| {
+        Check::new(CheckKind::HostKey, node.name(), Verdict::Fail, "the member uses the system's trust store", advice)
+    })
 }
 
 struct CaRotation<'a> {

@@ -15,7 +15,7 @@ use quorate_domain::SshKeyId;
 use quorate_domain::hosts::ssh_key::RotateSshKeyParams;
 use quorate_domain::hosts::{HostSummary, Trust};
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::pluralize;
 use quorate_remote::{Command, strip_host_prefix};
 use std::time::Duration;
@@ -82,7 +82,7 @@ fn build_plan(
         let message = format!("{} still in use", pluralize(previous_keys.len() as u64, "previous key"));
         let advice =
             "Finish the earlier rotations under Settings, SSH keys, or remove decommissioned hosts from the console";
-        checks.insert(0, Check::new("keys_before", "", Verdict::Fail, message, advice));
+        checks.insert(0, Check::new(CheckKind::PreviousSshKeys, "", Verdict::Fail, message, advice));
     }
     Ok(Plan {
         // A deleted key cannot be restored.
@@ -135,7 +135,7 @@ fn login_check(probe: &LoginProbe) -> Check {
         (Some(_), Trust::Waiting { .. }) => (Verdict::Warn, "host key not trusted yet".into(), FINISH_LATER_ADVICE),
         (Some(reason), _) => (Verdict::Warn, strip_host_prefix(&host.name, reason.clone()), FINISH_LATER_ADVICE),
     };
-    Check::new("entered", host.name.as_str(), verdict, message, advice)
+    Check::new(CheckKind::SshLogin, host.name.as_str(), verdict, message, advice)
 }
 
 fn backup_note(finish: bool) -> Option<String> {

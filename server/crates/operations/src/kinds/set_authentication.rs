@@ -16,7 +16,7 @@ use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, E
 use quorate_domain::etcd::restored_auth::AuthState;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_etcd::MemberClient;
 
 const KIND: OperationKind = OperationKind::SetAuthentication;
@@ -74,7 +74,8 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let verb = if params.enabled { "enable" } else { "disable" };
     let mut plan = super::base_plan(KIND, context, format!("{}: {verb} authentication", context.record.name), params)?;
-    let failed_check = |message: String, advice: &str| Check::new("authentication", "", Verdict::Fail, message, advice);
+    let failed_check =
+        |message: String, advice: &str| Check::new(CheckKind::Authentication, "", Verdict::Fail, message, advice);
     match facts {
         // The `members_confirmed` check already reports the reason.
         Err(_) if context.observation.is_err() => {}
@@ -138,7 +139,7 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
     if root_login.is_none() && auth.user(user).is_some() {
         let message = format!("the etcd user {user} exists and will be replaced by the console's user");
         plan.checks.push(Check::new(
-            "console_user",
+            CheckKind::ConsoleUser,
             "",
             Verdict::Warn,
             message,

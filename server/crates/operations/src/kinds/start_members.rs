@@ -41,7 +41,7 @@ pub(super) fn skip_locked_members(members: &mut Vec<InspectedMember>, locks: &[H
         let since = lock.since.to_utc_text();
         let message = format!("skipped, because {} has locked its host since {} UTC", lock.owner, &since[..16]);
         let advice = "Ask the lock's owner to start etcd on the host";
-        checks.push(Check::new("host_lock", &record.name, Verdict::Warn, message, advice));
+        checks.push(Check::new(CheckKind::HostLock, &record.name, Verdict::Warn, message, advice));
         false
     });
     checks
@@ -53,7 +53,7 @@ pub(super) fn last_exit_checks(starting: &[&InspectedMember]) -> Vec<Check> {
         let (name, exit) = (&member.record.name, member.diagnosis.exit?);
         let verdict = if exit.deliberate { Verdict::Warn } else { Verdict::Pass };
         let advice = "Make sure that their work is done. After a start, any copy of the data is outdated";
-        Some(Check::new(CheckKind::LastExit.name(), name, verdict, exit.message(name), advice))
+        Some(Check::new(CheckKind::LastExit, name, verdict, exit.message(name), advice))
     });
     checks.collect()
 }
@@ -79,11 +79,17 @@ fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[Inspected
                 (Verdict::Pass, "etcd is stopped and can start with its own data", "")
             }
         };
-        checks.push(Check::new("next_start", &member.record.name, verdict, message, advice));
+        checks.push(Check::new(CheckKind::NextStart, &member.record.name, verdict, message, advice));
     }
     checks.extend(last_exit_checks(&starting));
     if starting.is_empty() {
-        checks.push(Check::new("stopped", "", Verdict::Fail, "there is no member to start", "See the other checks"));
+        checks.push(Check::new(
+            CheckKind::Stopped,
+            "",
+            Verdict::Fail,
+            "there is no member to start",
+            "See the other checks",
+        ));
     }
     let names: Vec<&str> = starting.iter().map(|member| member.record.name.as_str()).collect();
     let title =

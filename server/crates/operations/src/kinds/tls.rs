@@ -145,7 +145,10 @@ impl TlsSurvey {
     }
 
     pub fn unreadable_member_checks(&self, verdict: Verdict, advice: &str) -> Vec<Check> {
-        self.unreadable.iter().map(|(name, reason)| Check::new("contact", name, verdict, reason, advice)).collect()
+        self.unreadable
+            .iter()
+            .map(|(name, reason)| Check::new(CheckKind::Contact, name, verdict, reason, advice))
+            .collect()
     }
 
     /// Checks that every member is healthy and can be restarted. A member that misses a rolling TLS change could not
@@ -156,7 +159,7 @@ impl TlsSurvey {
                 return membership::restart_check(&self.context, member);
             }
             let advice = "Bring the member back online or remove it first";
-            Check::new("healthy", member.name(), Verdict::Fail, "the member is not healthy", advice)
+            Check::new(CheckKind::Healthy, member.name(), Verdict::Fail, "the member is not healthy", advice)
         };
         self.context.members.iter().map(check).collect()
     }
@@ -165,7 +168,7 @@ impl TlsSurvey {
     pub fn ca_check(&self, slot: CaSlot) -> Option<Check> {
         let error = quorate_pki::check_dates(&self.pki.ca(slot)?.pem, self.now).err()?;
         let message = format!("the {} CA {error}", slot.as_str());
-        Some(Check::new("ca", "", Verdict::Fail, message, "Import a valid CA on the Security tab"))
+        Some(Check::new(CheckKind::Ca, "", Verdict::Fail, message, "Import a valid CA on the Security tab"))
     }
 
     /// Whether a restart stops writes.
@@ -178,7 +181,7 @@ impl TlsSurvey {
 pub(super) fn locked_out_check(state: &str) -> Check {
     let message = format!("etcd does not respond, and certificates {state}");
     let advice = "The console uses SSH and the members in its inventory";
-    Check::new(CheckKind::MembersConfirmed.name(), "", Verdict::Warn, message, advice)
+    Check::new(CheckKind::MembersConfirmed, "", Verdict::Warn, message, advice)
 }
 
 async fn read_node(

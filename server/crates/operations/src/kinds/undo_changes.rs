@@ -11,7 +11,7 @@ use quorate_domain::backups::continuous::{EarlierState, UndoChangesParams};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_PREFIX, Key};
 use quorate_domain::operations::acceptance::EARLIER_BACKUP;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_keys::bulk::read_existing;
 use quorate_keys::files::KeyRecord;
@@ -65,7 +65,7 @@ impl UndoPreview {
         let message = if self.keys == 0 { "no keys".to_owned() } else { format!("{scope}{}", counts.join(", ")) };
         let changes_nothing = self.scanned >= self.keys && !self.actions.keys().any(|action| action.is_write());
         let verdict = if changes_nothing { Verdict::Fail } else { Verdict::Pass };
-        let mut checks = vec![Check::new("keys", "", verdict, message, "No keys would change")];
+        let mut checks = vec![Check::new(CheckKind::Keys, "", verdict, message, "No keys would change")];
         for (action, (count, sample)) in self.actions.iter().filter(|(action, _)| **action != RevertAction::Same) {
             let check = bulk::sample_keys_check(sample, *count, &format!("keys {}", action.label()));
             checks.extend(check);
@@ -231,7 +231,7 @@ fn build_plan(
         Err(reason) => {
             let advice = "Check that the cluster is reachable, and that its continuous backup or a snapshot has these \
                           revisions and the revision before them";
-            plan.checks.push(Check::new("keys", "", Verdict::Fail, reason, advice));
+            plan.checks.push(Check::new(CheckKind::Keys, "", Verdict::Fail, reason, advice));
         }
     }
     if params.include_leased {

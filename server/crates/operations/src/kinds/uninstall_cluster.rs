@@ -27,7 +27,7 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::Acceptance;
 use quorate_domain::operations::membership::UninstallParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::all_members_stop_text;
 use quorate_etcd::{Consistency, MemberList};
 use std::time::Duration;
@@ -226,14 +226,14 @@ fn delete_tls_key_lane(member_host: &UninstallHost) -> Option<Lane> {
 
 fn unregistered_host_check(member: &String) -> Check {
     let (message, advice) = ("host not registered", "This member is not stopped. Stop its etcd manually");
-    Check::new("contact", member, Verdict::Warn, message, advice)
+    Check::new(CheckKind::Contact, member, Verdict::Warn, message, advice)
 }
 
 fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hosts: &[UninstallHost]) -> Check {
     if let Some(names) = foreign_cluster_member_names(record, member_host, member_hosts) {
         let message = format!("etcd on this host now belongs to another cluster (members: {names})");
         let advice = "This etcd keeps running. Stop it manually if it is no longer needed";
-        return Check::new("contact", &member_host.host.name, Verdict::Warn, message, advice);
+        return Check::new(CheckKind::Contact, &member_host.host.name, Verdict::Warn, message, advice);
     }
     let layout = &member_host.member.layout;
     let command = command_line(&service::of(layout).retire_command().argv);
@@ -245,7 +245,7 @@ fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hos
         Ok(()) => (Verdict::Pass, "reachable".to_owned()),
         Err(reason) => (Verdict::Warn, reason.to_string()),
     };
-    Check::new("contact", &member_host.host.name, verdict, message, advice)
+    Check::new(CheckKind::Contact, &member_host.host.name, verdict, message, advice)
 }
 
 fn to_new_cluster(record: &ClusterRecord) -> NewCluster {

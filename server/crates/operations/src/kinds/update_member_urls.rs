@@ -20,7 +20,7 @@ use preflight_checks::UrlPreflight;
 use quorate_domain::clusters::{ClusterMemberRecord, client_url};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::{UpdateUrlsParams, listen_urls};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 const KIND: OperationKind = OperationKind::UpdateMemberUrls;
 
@@ -70,7 +70,13 @@ fn build_plan(
     let change = UrlChange::new(context, member, params);
     if !change.changes_peer_url() && !change.changes_client_url() {
         let message = "the member already has these URLs";
-        plan.checks.push(Check::new("urls", name, Verdict::Fail, message, "Enter a different peer or client URL"));
+        plan.checks.push(Check::new(
+            CheckKind::Urls,
+            name,
+            Verdict::Fail,
+            message,
+            "Enter a different peer or client URL",
+        ));
         return Ok(plan);
     }
     plan.checks.push(membership::restart_check(context, member));
@@ -80,7 +86,7 @@ fn build_plan(
         Ok(steps) => plan.steps = steps,
         Err(reason) => {
             let advice = "Changing the URLs requires editing the member's configuration. Fix this problem first";
-            plan.checks.push(Check::new("etcd_conf", &name, Verdict::Fail, reason, advice));
+            plan.checks.push(Check::new(CheckKind::EtcdConf, &name, Verdict::Fail, reason, advice));
         }
     }
     if let Some(location) = member.location().filter(|_| !preflight.certificates.actions.is_empty()) {
@@ -163,7 +169,7 @@ impl<'p> UrlChange<'p> {
                 let message = format!("the member has several {label} URLs: {}", urls.join(", "));
                 let advice = "The console supports one peer URL and one client URL. Remove the others first, with \
                      etcdctl and in the member's configuration";
-                checks.push(Check::new("urls", &self.member_ref.name, Verdict::Fail, message, advice));
+                checks.push(Check::new(CheckKind::Urls, &self.member_ref.name, Verdict::Fail, message, advice));
             }
         }
         if self.changes_peer_url() && !membership::is_voter(self.member) {
@@ -173,7 +179,7 @@ impl<'p> UrlChange<'p> {
                 false => (Verdict::Fail, format!("the member is a learner, and {LEARNER_PROMOTION_BUG}")),
             };
             let advice = "Promote or remove the learner first, or change only its client URL";
-            checks.push(Check::new("learner", &self.member_ref.name, verdict, message, advice));
+            checks.push(Check::new(CheckKind::Learner, &self.member_ref.name, verdict, message, advice));
         }
         checks
     }

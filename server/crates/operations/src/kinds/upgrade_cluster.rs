@@ -55,7 +55,7 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     plan.checks.extend(upgrade_clients::bypass_check(planner, &context, from, params.version).await);
     plan.checks.extend(storage_problem.map(|problem| {
         let advice = "The first step takes a snapshot. Fix the storage on the Backups page";
-        Check::new("backup_storage", "", Verdict::Fail, problem, advice)
+        Check::new(CheckKind::BackupStorage, "", Verdict::Fail, problem, advice)
     }));
     Ok(plan)
 }
@@ -95,14 +95,14 @@ fn build_plan(
 ) -> Result<Plan, PlanError> {
     let mut plan = empty_plan(kind, context, params)?;
     let path: Vec<String> = [from].iter().chain(&releases.path).map(Version::to_string).collect();
-    plan.checks.push(Check::new("path", "", Verdict::Pass, path.join(" → "), ""));
+    plan.checks.push(Check::new(CheckKind::Path, "", Verdict::Pass, path.join(" → "), ""));
     // No choice of a patch release avoids the issues of the latest one.
     let unavoidable = params.version.latest_patch().map(Version::known_issues).unwrap_or_default();
     let issues = params.version.known_issues().into_iter().filter(|issue| !unavoidable.contains(issue));
     let issue_texts: Vec<&str> = issues.map(|issue| issue.text).collect();
     if !issue_texts.is_empty() {
         let (subject, advice) = (format!("etcd {}", params.version), "Prefer the newest release of a supported line");
-        plan.checks.push(Check::new("known_issues", subject, Verdict::Warn, issue_texts.join(". "), advice));
+        plan.checks.push(Check::new(CheckKind::KnownIssues, subject, Verdict::Warn, issue_texts.join(". "), advice));
     }
     plan.checks.extend(releases.checks.iter().chain(&v2.checks).cloned());
     plan.warnings.extend(releases.warnings.iter().cloned());

@@ -29,14 +29,14 @@ pub(crate) fn active(context: &PlanningContext) -> Vec<Alarm> {
 pub(super) fn check(observation: &Observation) -> Check {
     let alarms = active_alarms(observation);
     if alarms.is_empty() {
-        return Check::new(CheckKind::Alarms.name(), "", Verdict::Pass, "none", "");
+        return Check::new(CheckKind::Alarms, "", Verdict::Pass, "none", "");
     }
     let advice = match alarms.iter().any(|alarm| alarm.name == CORRUPT) {
         true => "Replace the member named in the alarm, or rebuild it with Repair corruption on the Maintenance tab",
         false => "Use Reclaim space on the Maintenance tab first",
     };
     let descriptions: Vec<String> = alarms.iter().map(|alarm| format!("{} on {}", alarm.name, alarm.member)).collect();
-    Check::new(CheckKind::Alarms.name(), "", Verdict::Fail, descriptions.join(", "), advice)
+    Check::new(CheckKind::Alarms, "", Verdict::Fail, descriptions.join(", "), advice)
 }
 
 pub(crate) fn all_alarms_match(context: &PlanningContext, predicate: impl Fn(&Alarm) -> bool) -> bool {

@@ -8,7 +8,7 @@ use crate::config::SettingChange;
 use crate::effect::LaneLocation;
 use crate::plan::{Lane, Step};
 use crate::steps::{ReversibleActions, start_marker};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::{HostId, MemberId};
 
 /// The `initial-cluster` value for the remaining and new members, in inventory order.
@@ -50,7 +50,7 @@ pub(crate) fn plan_initial_cluster_update(
                      the member loses its data"
                 );
                 let message = format!("will not be updated: {reason}");
-                checks.push(Check::new("etcd_conf", member.name(), Verdict::Warn, message, advice));
+                checks.push(Check::new(CheckKind::EtcdConf, member.name(), Verdict::Warn, message, advice));
             }
         }
     }

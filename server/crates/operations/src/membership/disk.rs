@@ -6,7 +6,7 @@ use crate::effect::{ClusterTarget, Effect, SpaceCall};
 use crate::error::CallError;
 use crate::plan::Step;
 use quorate_domain::clusters::MemberStatus;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;
 use quorate_remote::{Command, Host};
 
@@ -45,7 +45,7 @@ pub(crate) fn free_space_check(
     };
     let advice =
         format!("Make sure that {} is free in the data directory, for a copy of the database", format_bytes(needed));
-    Check::new("disk_space", subject, verdict, message, advice)
+    Check::new(CheckKind::DiskSpace, subject, verdict, message, advice)
 }
 
 pub(crate) fn status<'s>(context: &'s PlanningContext, member: &ClusterMember) -> Option<&'s MemberStatus> {

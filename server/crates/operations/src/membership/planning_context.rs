@@ -265,19 +265,20 @@ impl PlanningContext {
     }
 
     fn cluster_checks(&self, has_preconditions: bool) -> Vec<Check> {
-        let check = |name: &str, verdict, message: String, advice: &str| Check::new(name, "", verdict, message, advice);
+        let check =
+            |kind: CheckKind, verdict, message: String, advice: &str| Check::new(kind, "", verdict, message, advice);
         let observation = match &self.observation {
             Ok(observation) => observation,
             Err(_) if !has_preconditions => return Vec::new(),
             Err(reason) => {
                 let advice = "etcd rejects changes without quorum. Bring members back online first";
-                return vec![check(CheckKind::MembersConfirmed.name(), Verdict::Fail, reason.to_string(), advice)];
+                return vec![check(CheckKind::MembersConfirmed, Verdict::Fail, reason.to_string(), advice)];
             }
         };
         let tolerance = self.roster.tolerance();
         let names: Vec<String> = self.members.iter().map(ClusterMember::name).collect();
         let mut checks = vec![check(
-            CheckKind::MembersConfirmed.name(),
+            CheckKind::MembersConfirmed,
             Verdict::Pass,
             format!(
                 "member list confirmed by a quorum: {}; {} of {} voting members healthy",
@@ -292,7 +293,7 @@ impl PlanningContext {
         if has_preconditions && version < Version::OLDEST_MANAGED {
             let message = format!("etcd {version}: membership changes require {} or later", Version::OLDEST_MANAGED);
             checks.push(check(
-                CheckKind::Version.name(),
+                CheckKind::Version,
                 Verdict::Fail,
                 message,
                 "Upgrade the cluster first. Until then, the console only monitors it",
@@ -301,7 +302,7 @@ impl PlanningContext {
         if !self.removed_externally.is_empty() {
             let message = format!("removed outside the console: {}", self.removed_externally.join(", "));
             checks.push(check(
-                "expected_members",
+                CheckKind::ExpectedMembers,
                 Verdict::Warn,
                 message,
                 "The console follows the cluster's member list",
@@ -312,7 +313,7 @@ impl PlanningContext {
         if !added_externally.is_empty() {
             let message = format!("added outside the console: {}", added_externally.join(", "));
             let advice = "The member's host is not registered, so its configuration is not updated";
-            checks.push(check("expected_members", Verdict::Warn, message, advice));
+            checks.push(check(CheckKind::ExpectedMembers, Verdict::Warn, message, advice));
         }
         checks
     }
@@ -353,7 +354,7 @@ pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipCh
         (None, false) => (Verdict::Pass, ""),
     };
     let message = if restart { evaluation.restart_summary() } else { evaluation.summary() };
-    Check::new(CheckKind::Quorum.name(), subject, verdict, evaluation.refused.unwrap_or(message), advice)
+    Check::new(CheckKind::Quorum, subject, verdict, evaluation.refused.unwrap_or(message), advice)
 }
 
 /// Loads a cluster's inventory record, or returns a validation error for the field `cluster`.

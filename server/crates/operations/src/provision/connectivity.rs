@@ -8,7 +8,7 @@ use futures::future::join_all;
 use quorate_domain::clusters::ConnectionMode;
 use quorate_domain::hosts::{HostSummary, PortReachability};
 use quorate_domain::operations::install::InstallParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::preflight;
 use quorate_remote::{Host, RemoteError, firewall, ports};
 use std::io;
@@ -48,7 +48,7 @@ pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndp
         Ok(results) => results,
         Err(error) => {
             // A member that cannot reach its peers would cost fault tolerance, so this stops the plan.
-            let check = Check::undecided("peer_ports", from.name, "the peer ports", error);
+            let check = Check::undecided(CheckKind::PeerPorts, from.name, "the peer ports", error);
             return vec![Check { verdict: Verdict::Fail, ..check }];
         }
     };
@@ -93,7 +93,7 @@ async fn probe_client_port(
             Err(error @ RemoteError::Forward { .. }) => {
                 preflight::forwarding_check(name, port, Some(&error.to_string()))
             }
-            Err(error) => Check::undecided("forwarding", name, "SSH forwarding", error),
+            Err(error) => Check::undecided(CheckKind::Forwarding, name, "SSH forwarding", error),
         },
     }
 }

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use quorate_domain::etcd::version::{Arch, Version, default_candidates, suggested_version};
 use quorate_domain::hosts::packages::PackageManager;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::releases::{self, DigestTrust};
 use quorate_remote::{Command, Host, proxy};
 use std::time::Duration;
@@ -141,7 +141,7 @@ fn release_check(verdict: Verdict, message: String) -> Check {
              console, for an upload) must be able to reach it"
         }
     };
-    Check { name: "release".into(), subject: String::new(), verdict, message, advice: advice.into() }
+    Check { name: CheckKind::Release.name().into(), subject: String::new(), verdict, message, advice: advice.into() }
 }
 
 /// The archive's digest: built in for known upstream versions, otherwise fetched by the machine that will download the
@@ -184,7 +184,13 @@ impl DownloadProbe {
         let cause = self.sums.as_ref().err().filter(|_| self.needs_archive)?;
         let advice = "Upload the archive from the console (source `push`), use a mirror that the host can reach, or set \
              https_proxy in the host's /etc/environment";
-        Some(Check::new("download", &self.host, Verdict::Fail, format!("cannot download etcd: {cause}"), advice))
+        Some(Check::new(
+            CheckKind::Download,
+            &self.host,
+            Verdict::Fail,
+            format!("cannot download etcd: {cause}"),
+            advice,
+        ))
     }
 }
 

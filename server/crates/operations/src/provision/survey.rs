@@ -10,7 +10,7 @@ use futures::future::join_all;
 use quorate_domain::etcd::conf;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, HostSummary};
 use quorate_domain::operations::install::{BinarySource, InstallLayout, InstallParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::preflight;
 use quorate_remote::{Command, Host, facts, packages};
 use std::collections::BTreeMap;
@@ -196,7 +196,7 @@ impl Survey {
             if current_and_legacy_paths(&undo_dir(&params.token)).iter().any(|dir| surveyed.ownership.contains_key(dir))
             {
                 checks.push(Check {
-                    name: "token_used".into(),
+                    name: CheckKind::TokenUsed.name().into(),
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
                     message: format!("an earlier operation already used token {} on this host", params.token),
@@ -212,7 +212,7 @@ impl Survey {
                     &surveyed.blueprint.footprint,
                 )),
                 Err(reason) => checks.push(Check {
-                    name: "contact".into(),
+                    name: CheckKind::Contact.name().into(),
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
                     message: reason.to_string(),

@@ -77,11 +77,13 @@ fn step_changes(before: &[PlanStep], after: &[PlanStep]) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::kinds::restore_new::tests::sample_plan;
+    use quorate_domain::operations::plan::CheckKind;
 
     #[test]
     fn review_covers_a_plan_with_fewer_warnings_and_nothing_else() {
         let calm = Plan { checks: Vec::new(), ..sample_plan() };
-        let busy = Plan { checks: vec![Check::new("clock", "db1", Verdict::Warn, "2 s ahead", "")], ..calm.clone() };
+        let busy =
+            Plan { checks: vec![Check::new(CheckKind::Clock, "db1", Verdict::Warn, "2 s ahead", "")], ..calm.clone() };
         assert!(calm.is_covered_by(&plan_view(&busy)));
 
         assert!(!busy.is_covered_by(&plan_view(&calm)));

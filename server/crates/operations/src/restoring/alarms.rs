@@ -6,7 +6,7 @@ use crate::steps::ReversibleActions;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::{CORRUPT, NOSPACE};
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 /// The alarms and size of the data that a cluster is restored from, and the quota that the data must fit in.
 #[derive(Clone, Debug, Default)]
@@ -29,8 +29,9 @@ impl InheritedAlarms {
 
     /// One warning per alarm, or one passed check.
     pub fn checks(&self) -> Vec<Check> {
-        let check =
-            |verdict, message: String, advice: &str| Check::new("inherited_alarms", "", verdict, message, advice);
+        let check = |verdict, message: String, advice: &str| {
+            Check::new(CheckKind::InheritedAlarms, "", verdict, message, advice)
+        };
         let mut checks = Vec::new();
         if self.has_alarm(NOSPACE) || self.bytes >= self.quota {
             let cause =

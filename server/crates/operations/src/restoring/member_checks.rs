@@ -2,16 +2,16 @@
 
 use super::inspect::LiveStatus;
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 pub(crate) fn unusable_config_check(member: &str, reason: String) -> Check {
     let advice = "Repair the member's configuration first. The member page shows the drift";
-    Check::new("etcd_conf", member, Verdict::Fail, reason, advice)
+    Check::new(CheckKind::EtcdConf, member, Verdict::Fail, reason, advice)
 }
 
 pub(crate) fn unregistered_host_check(name: &str) -> Check {
     let (message, advice) = ("host not registered", "Add the member's host. A restore must include all members");
-    Check::new("contact", name, Verdict::Fail, message, advice)
+    Check::new(CheckKind::Contact, name, Verdict::Fail, message, advice)
 }
 
 /// Checks that the member list matches the inventory, because the restored cluster has exactly the inventory's members.
@@ -45,5 +45,5 @@ pub(crate) fn member_list_check(record: &ClusterRecord, live: &LiveStatus) -> Ch
             }
         }
     };
-    Check::new("expected_members", "", verdict, message, advice)
+    Check::new(CheckKind::ExpectedMembers, "", verdict, message, advice)
 }

@@ -11,7 +11,7 @@ use crate::steps::undo_dir;
 use quorate_domain::etcd::settings;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_etcd::V2Store;
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ pub(crate) async fn plan_v2_cleanup(
             let message = format!("cannot search the data directory for v2 keys: {error}");
             let advice = "The operation runs etcdutl check v2store before 3.6 starts, and pauses if v2 keys exist";
             V2CleanupPlan {
-                checks: vec![Check::new("v2_data", member.name(), Verdict::Warn, message, advice)],
+                checks: vec![Check::new(CheckKind::V2Data, member.name(), Verdict::Warn, message, advice)],
                 discard_v2_store: false,
             }
         }
@@ -70,7 +70,7 @@ pub(crate) async fn plan_v2_cleanup(
 }
 
 fn evaluate_v2_store(store: &V2Store, first_3_6_release: Version, overridden: bool) -> V2CleanupPlan {
-    let check = |verdict, message: String, advice: &str| Check::new("v2_data", "", verdict, message, advice);
+    let check = |verdict, message: String, advice: &str| Check::new(CheckKind::V2Data, "", verdict, message, advice);
     let mut checks = vec![if store.keys.is_empty() {
         check(Verdict::Pass, "the v2 store has no keys".into(), "")
     } else {

@@ -1,7 +1,7 @@
 //! A host's mounts, and what a boot would do to those that a member needs.
 
 use quorate_domain::operations::host_maintenance::RebootRisk;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use std::collections::BTreeMap;
 
 /// With one of these options, `local-fs.target` does not require the mount.
@@ -125,7 +125,13 @@ impl BootMounts {
                 (Some(current), _) if current.fs_type == "zfs" => return None,
                 (Some(current), _) if matches!(current.fs_type.as_str(), "tmpfs" | "ramfs") => {
                     let message = format!("the data under {path} is in memory, and a reboot deletes it");
-                    return Some(Check::new("data_dir", member, Verdict::Fail, message, "Move the data to a disk"));
+                    return Some(Check::new(
+                        CheckKind::DataDir,
+                        member,
+                        Verdict::Fail,
+                        message,
+                        "Move the data to a disk",
+                    ));
                 }
                 (Some(_), None) => {
                     let message = format!("{path} holds the data, but is not mounted at boot");

@@ -5,14 +5,14 @@ use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or}
 use crate::etcd::conf::{DROP_IN_PATH, FENCE_DROP_IN, LOCAL_UNIT_PATH, START_TIMEOUT_DROP_IN, UNIT, UNIT_PATH};
 use crate::hosts::{EtcdFacts, HostFacts};
 use crate::operations::install::InstallLayout;
-use crate::operations::plan::{Check, Verdict};
+use crate::operations::plan::{Check, CheckKind, Verdict};
 
 /// Checks the host `name` for conflicts with a new etcd that uses the paths in `layout` and listens on `ports`.
 pub(super) fn checks(name: &str, facts: &HostFacts, layout: &InstallLayout, ports: [u16; 2]) -> Vec<Check> {
     let (etcd, data_dir) = (&facts.etcd, &layout.data_dir);
     let mut checks = vec![
         check(
-            "etcd_running",
+            CheckKind::EtcdRunning,
             name,
             pass_or(!etcd.running, Verdict::Fail),
             if etcd.running { "etcd is already running" } else { "etcd is not running" },
@@ -21,7 +21,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, layout: &InstallLayout, port
         ),
         unit_check(name, etcd, layout),
         check(
-            "data_dir",
+            CheckKind::DataDir,
             name,
             pass_or(!etcd.data_dir_has_member, Verdict::Fail),
             match (etcd.data_dir_has_member, etcd.data_dir_exists, etcd.data_dir_is_mount) {
@@ -36,8 +36,8 @@ pub(super) fn checks(name: &str, facts: &HostFacts, layout: &InstallLayout, port
     ];
     for port in ports {
         let listener = facts.ports_in_use.iter().find(|p| p.port == port);
-        checks.push(check(
-            &format!("port_{port}"),
+        checks.push(Check::port(
+            port,
             name,
             pass_or(listener.is_none(), Verdict::Fail),
             match listener {
@@ -48,14 +48,14 @@ pub(super) fn checks(name: &str, facts: &HostFacts, layout: &InstallLayout, port
         ));
     }
     checks.push(check(
-        "data_free",
+        CheckKind::DataFree,
         name,
         pass_or(facts.data_free.0 >= MIN_DATA_FREE_BYTES, Verdict::Fail),
         format!("{} free for {data_dir}", format_mib(facts.data_free.0)),
         "etcd needs at least 1 GiB, preferably three times its quota. Free up space or use another directory",
     ));
     checks.push(check(
-        "bin_free",
+        CheckKind::BinFree,
         name,
         pass_or(facts.bin_free.0 >= MIN_BIN_FREE_BYTES, Verdict::Fail),
         format!("{} free for {}", format_mib(facts.bin_free.0), layout.bin_dir),
@@ -66,7 +66,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, layout: &InstallLayout, port
 
 /// Checks that systemd would load only the unit and drop-ins that the plan writes.
 fn unit_check(name: &str, etcd: &EtcdFacts, layout: &InstallLayout) -> Check {
-    let failed = |message: String, advice: &str| check("unit", name, Verdict::Fail, message, advice);
+    let failed = |message: String, advice: &str| check(CheckKind::Unit, name, Verdict::Fail, message, advice);
     let unit = &layout.unit;
     let is_planned_unit_file = |path: &str| layout.unit_files.iter().any(|file| file == path);
     // A vendor unit is replaced or overridden. The console's own unit from an earlier install is replaced.
@@ -101,15 +101,19 @@ fn unit_check(name: &str, etcd: &EtcdFacts, layout: &InstallLayout) -> Check {
         ),
         _ if etcd.is_fenced() => {
             let message = format!("{unit} is fenced after a quorum recovery; a new member releases the fence");
-            check("unit", name, Verdict::Pass, message, "")
+            check(CheckKind::Unit, name, Verdict::Pass, message, "")
         }
         (_, Some(path)) if etcd.packaged && path == UNIT_PATH => {
-            check("unit", name, Verdict::Pass, "the packaged unit is not modified", "")
+            check(CheckKind::Unit, name, Verdict::Pass, "the packaged unit is not modified", "")
         }
-        (_, Some(path)) => {
-            check("unit", name, Verdict::Pass, format!("installation replaces {path}; a rollback restores it"), "")
-        }
-        (_, None) => check("unit", name, Verdict::Pass, format!("no conflicting {unit}"), ""),
+        (_, Some(path)) => check(
+            CheckKind::Unit,
+            name,
+            Verdict::Pass,
+            format!("installation replaces {path}; a rollback restores it"),
+            "",
+        ),
+        (_, None) => check(CheckKind::Unit, name, Verdict::Pass, format!("no conflicting {unit}"), ""),
     }
 }
 

@@ -17,7 +17,7 @@ fn describe_reachability(reachability: PortReachability) -> &'static str {
 /// Returns the peer port check for one direction between two hosts.
 pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachability) -> Check {
     check(
-        CheckKind::PeerPort.name(),
+        CheckKind::PeerPort,
         &link_subject(from, to),
         pass_or(reachability.is_reachable(), Verdict::Fail),
         format!("port {port}: {}", describe_reachability(reachability)),
@@ -28,7 +28,7 @@ pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachabilit
 /// Returns the check of the console's direct connection to the client port on `host`.
 pub fn client_port_check(host: &str, address: &str, port: u16, reachability: PortReachability) -> Check {
     check(
-        CheckKind::ClientPort.name(),
+        CheckKind::ClientPort,
         host,
         pass_or(reachability.is_reachable(), Verdict::Fail),
         format!("{address} port {port} from the console: {}", describe_reachability(reachability)),
@@ -39,7 +39,7 @@ pub fn client_port_check(host: &str, address: &str, port: u16, reachability: Por
 /// Returns the check of SSH port forwarding to the member on `host`. `refusal` is sshd's reason for refusing it.
 pub fn forwarding_check(host: &str, port: u16, refusal: Option<&str>) -> Check {
     check(
-        "forwarding",
+        CheckKind::Forwarding,
         host,
         pass_or(refusal.is_none(), Verdict::Fail),
         match refusal {

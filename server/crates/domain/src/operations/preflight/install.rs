@@ -29,7 +29,7 @@ pub fn install_checks(
     checks.extend(facts.disk.as_ref().map(|disk| latency_check(name, disk, &layout.data_dir)));
     let is_in_use = host.operation.is_some() || host.cluster.is_some();
     checks.push(check(
-        "free_host",
+        CheckKind::FreeHost,
         name,
         pass_or(!is_in_use, Verdict::Fail),
         match (&host.operation, &host.cluster) {
@@ -45,7 +45,7 @@ pub fn install_checks(
     ));
     checks.extend(conflicts::checks(name, facts, layout, [params.client_port, params.peer_port]));
     checks.push(check(
-        "address",
+        CheckKind::Address,
         name,
         pass_or(facts.addresses.iter().any(|a| a == address), Verdict::Fail),
         if facts.addresses.iter().any(|a| a == address) {
@@ -66,7 +66,7 @@ fn latency_check(name: &str, disk: &DiskLatency, data_dir: &str) -> Check {
         return disk_check(name, disk);
     }
     check(
-        CheckKind::DiskLatency.name(),
+        CheckKind::DiskLatency,
         name,
         Verdict::Warn,
         format!("not measured for {data_dir}, only for {}", disk.dir),

@@ -5,7 +5,7 @@ use crate::etcd::version::Version;
 use crate::hosts::HostFacts;
 use crate::hosts::packages::{Packages, PinnedPackage};
 use crate::operations::install::{BIN_DIR, BinarySource, InstallParams};
-use crate::operations::plan::{Check, Verdict};
+use crate::operations::plan::{Check, CheckKind, Verdict};
 
 /// The binaries that a member needs.
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
@@ -23,7 +23,7 @@ pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams
         ),
         BinarySource::Package => check_package(facts.packages.as_ref(), params.version()),
     };
-    check("binaries", name, verdict, message, &advice)
+    check(CheckKind::Binaries, name, verdict, message, &advice)
 }
 
 /// The verdict, message and advice of a check.

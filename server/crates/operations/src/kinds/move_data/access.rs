@@ -2,7 +2,7 @@
 
 use crate::config::MemberConfig;
 use crate::effect::{Action, Run};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, Host};
 
 const ACCESS_SCRIPT: &str = include_str!("access.sh");
@@ -19,7 +19,8 @@ fn probe(config: &MemberConfig, directory: &str) -> Run {
 }
 
 pub(super) async fn check(host: &Host, member: &str, config: &MemberConfig, directory: &str) -> Check {
-    let undecided = |reason: String| Check::undecided("access", member, &format!("access to {directory}"), reason);
+    let undecided =
+        |reason: String| Check::undecided(CheckKind::Access, member, &format!("access to {directory}"), reason);
     let output = match host.run(Command::new(&probe(config, directory).argv).root()).await {
         Ok(output) => output,
         Err(error) => return undecided(error.to_string()),
@@ -27,8 +28,8 @@ pub(super) async fn check(host: &Host, member: &str, config: &MemberConfig, dire
 
     let reason = output.error_text().lines().last().unwrap_or_default().to_owned();
     match output.status {
-        0 => Check::new("access", member, Verdict::Pass, format!("the unit can use {directory}"), ""),
-        REFUSED_STATUS => Check::new("access", member, Verdict::Fail, reason, ADVICE),
+        0 => Check::new(CheckKind::Access, member, Verdict::Pass, format!("the unit can use {directory}"), ""),
+        REFUSED_STATUS => Check::new(CheckKind::Access, member, Verdict::Fail, reason, ADVICE),
         _ => undecided(reason),
     }
 }

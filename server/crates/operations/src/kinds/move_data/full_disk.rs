@@ -5,7 +5,7 @@ use crate::error::CallError;
 use crate::inspection::Directories;
 use crate::service::{STOP_TIMEOUT_SECONDS, ServiceManager};
 use crate::steps::{ReversibleActions, start_marker, start_marker_path};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, Host};
 
 const SCRIPT: &str = include_str!("full_disk.sh");
@@ -18,7 +18,7 @@ fn command(verb: &str, old: &Directories) -> Run {
 pub(super) async fn check(host: &Host, member: &str, old: &Directories) -> Result<Option<Check>, CallError> {
     let output = host.run(Command::new(&command("check", old).argv).root()).await?;
     let (message, advice) = ("the disk of /etc or /var/lib is full", "Free 1 MiB there for the new configuration");
-    Ok((!output.success()).then(|| Check::new("system_disk", member, Verdict::Fail, message, advice)))
+    Ok((!output.success()).then(|| Check::new(CheckKind::SystemDisk, member, Verdict::Fail, message, advice)))
 }
 
 /// Like [`start_marker`], but on a full disk it first stops etcd and frees space.

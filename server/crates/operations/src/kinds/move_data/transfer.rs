@@ -6,7 +6,7 @@ use crate::inspection::Directories;
 use crate::steps::restore::processing_timeout_seconds;
 use quorate_domain::operations::acceptance::{NO_BOOT_MOUNT, UNSAFE_DISK};
 use quorate_domain::operations::moves::file_system_risk;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;
 use quorate_remote::{Command, Host};
 
@@ -130,7 +130,7 @@ impl Transfer {
         } else {
             (Verdict::Pass, space, "")
         };
-        Check::new("destination", member, verdict, message, advice)
+        Check::new(CheckKind::Destination, member, verdict, message, advice)
     }
 
     pub fn file_system_check(&self, member: &str) -> Option<Check> {

@@ -30,7 +30,7 @@ pub(super) fn member_check(
         {
             let message = format!("{} was declared powered off or isolated, but is reachable", member_host.host.name);
             Check::new(
-                "fenced",
+                CheckKind::Fenced,
                 name,
                 Verdict::Fail,
                 message,
@@ -43,7 +43,7 @@ pub(super) fn member_check(
             let message =
                 format!("{} was excluded for a missing data disk, but the disk is mounted", member_host.host.name);
             Check::new(
-                "survivor",
+                CheckKind::Survivor,
                 name,
                 Verdict::Fail,
                 message,
@@ -53,7 +53,7 @@ pub(super) fn member_check(
         MemberDisposition::Excluded(member_host, reason) if unmounted && !declared_excluded(&member_host.host.id) => {
             let advice = "Mount the disk and refresh, because it may hold the most recent data. If the disk is permanently \
              lost, exclude this host (`left_out`)";
-            Check::new("survivor", name, Verdict::Fail, reason, advice)
+            Check::new(CheckKind::Survivor, name, Verdict::Fail, reason, advice)
         }
         MemberDisposition::Included(member_host, _) => {
             let survivor = report.survivor(name);
@@ -62,18 +62,24 @@ pub(super) fn member_check(
                 let message = format!("included; {data_summary}; an unfinished operation blocks etcd from starting");
                 let advice = "Rolling back that operation, if possible, may restore the whole cluster. Quorum recovery \
                  supersedes a paused operation, and rolling back the recovery leaves etcd blocked on this host";
-                return Check::new("survivor", name, Verdict::Warn, message, advice);
+                return Check::new(CheckKind::Survivor, name, Verdict::Warn, message, advice);
             }
             if survivor.is_some_and(|survivor| !survivor.moved_data_path.is_empty()) {
                 let advice = "Inspect the data that was moved aside first. If it is newer than the recovery source, \
                      move it back";
-                return Check::new("survivor", name, Verdict::Warn, format!("included; {data_summary}"), advice);
+                return Check::new(
+                    CheckKind::Survivor,
+                    name,
+                    Verdict::Warn,
+                    format!("included; {data_summary}"),
+                    advice,
+                );
             }
-            Check::new("survivor", name, Verdict::Pass, format!("included; {data_summary}"), "")
+            Check::new(CheckKind::Survivor, name, Verdict::Pass, format!("included; {data_summary}"), "")
         }
         MemberDisposition::Excluded(_, reason) => {
             let advice = "The member is stopped and its data is kept. Add it as a new member afterwards";
-            Check::new("survivor", name, Verdict::Warn, format!("excluded: {reason}"), advice)
+            Check::new(CheckKind::Survivor, name, Verdict::Warn, format!("excluded: {reason}"), advice)
         }
         MemberDisposition::Unfenced(MemberHost { host, .. }, _)
             if let Some(sign) = report.signs_of_life.get(&host.id)
@@ -81,7 +87,7 @@ pub(super) fn member_check(
         {
             let message = format!("{} was declared powered off or isolated, but responds: {sign}", host.name);
             Check::new(
-                "fenced",
+                CheckKind::Fenced,
                 name,
                 Verdict::Fail,
                 message,
@@ -91,15 +97,15 @@ pub(super) fn member_check(
         MemberDisposition::Unfenced(member_host, reason) if declared_off(&member_host.host.id) => {
             let message = format!("{reason}; declared powered off or isolated");
             // One warning of the plan covers all of these hosts.
-            Check::new("fenced", name, Verdict::Pass, message, "")
+            Check::new(CheckKind::Fenced, name, Verdict::Pass, message, "")
         }
         MemberDisposition::Unfenced(_, reason) => {
             let advice = "Make sure that the host is powered off or isolated from the other members and from clients, then \
              confirm this";
-            Check::new("fenced", name, Verdict::Fail, reason, advice)
+            Check::new(CheckKind::Fenced, name, Verdict::Fail, reason, advice)
         }
         MemberDisposition::Unknown => Check::new(
-            "fenced",
+            CheckKind::Fenced,
             name,
             Verdict::Fail,
             "host not registered, so the console cannot stop the old etcd when the host returns",
@@ -130,7 +136,7 @@ pub(super) fn host_checks(
             Version::FIRST_WITH_REVISION_BUMP
         );
         let advice = "Recover without a revision bump, and restart all clients that watch keys";
-        checks.push(Check::new(CheckKind::Version.name(), name, Verdict::Fail, message, advice));
+        checks.push(Check::new(CheckKind::Version, name, Verdict::Fail, message, advice));
     }
     let member_data_bytes = report.member_data(Some(&member_host.host.id)).map_or(0, |data| data.bytes.0);
     let source_bytes = inputs
@@ -160,7 +166,13 @@ pub(super) fn host_checks(
 pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) -> Check {
     if report.has_quorum {
         let advice = "Repair or replace the members that are down, or restore the cluster in place";
-        return Check::new("no_quorum", "", Verdict::Fail, "the cluster has quorum, so no recovery is needed", advice);
+        return Check::new(
+            CheckKind::NoQuorum,
+            "",
+            Verdict::Fail,
+            "the cluster has quorum, so no recovery is needed",
+            advice,
+        );
     }
     let held = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| report.held.contains(host));
     let held: Vec<&str> = report.survivors.iter().filter(held).map(|survivor| survivor.host_name.as_str()).collect();
@@ -168,15 +180,17 @@ pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) ->
         None if !held.is_empty() => {
             let message = format!("an unfinished operation blocks etcd from starting on {}", held.join(" and "));
             let advice = "Check that operation first. Rolling it back, if possible, restores the previous state";
-            Check::new("no_quorum", "", Verdict::Warn, message, advice)
+            Check::new(CheckKind::NoQuorum, "", Verdict::Warn, message, advice)
         }
         None if !report.standalone.is_empty() => {
             let message = format!("{} each run a separate cluster", report.standalone.join(" and "));
             let advice = "Only the recovery source's keys are kept. Check which member your clients have written to";
-            Check::new("no_quorum", "", Verdict::Warn, message, advice)
+            Check::new(CheckKind::NoQuorum, "", Verdict::Warn, message, advice)
         }
-        Some(advice) => Check::new("no_quorum", "", Verdict::Fail, "quorum can be restored without a recovery", advice),
-        None => Check::new("no_quorum", "", Verdict::Pass, "the reachable members cannot form a quorum", ""),
+        Some(advice) => {
+            Check::new(CheckKind::NoQuorum, "", Verdict::Fail, "quorum can be restored without a recovery", advice)
+        }
+        None => Check::new(CheckKind::NoQuorum, "", Verdict::Pass, "the reachable members cannot form a quorum", ""),
     }
 }
 
@@ -220,7 +234,7 @@ pub(super) fn source_check(
         (Some(option), _) => (Verdict::Pass, format!("from {}: {}", option.from, option.data_loss)),
     };
     Check::new(
-        "way",
+        CheckKind::RecoveryOption,
         "",
         verdict,
         message,
@@ -307,7 +321,7 @@ pub(super) fn temporary_etcd_check(report: &SurvivorReport, source: &DataSource<
     if !issues.is_empty() {
         message += &format!(". If it fails, roll back and choose another source. Known issues: {}", issues.join("; "));
     }
-    Some(Check::new("temporary_etcd", "", Verdict::Pass, message, ""))
+    Some(Check::new(CheckKind::TemporaryEtcd, "", Verdict::Pass, message, ""))
 }
 
 pub(super) fn notes(params: &RescueParams, builder: &RecoveryPlanBuilder<'_>) -> Vec<String> {

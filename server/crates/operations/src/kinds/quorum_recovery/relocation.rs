@@ -11,7 +11,7 @@ use crate::steps::ReversibleActions;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::membership::MemberUrls;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::restore::RescueParams;
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(super) fn relocate(
         let failed_check = |reason: String| {
             let advice = "Set the host's SSH target to the address that etcd must use, or enter the member's URLs \
                  under Member URLs (`urls`)";
-            Check::new("address", name, Verdict::Fail, reason, advice)
+            Check::new(CheckKind::Address, name, Verdict::Fail, reason, advice)
         };
         let new = match network.propose_urls(&old, requested.as_ref(), config.settings()) {
             Ok(new) => new,
@@ -57,7 +57,7 @@ pub(super) fn relocate(
                 let message =
                     format!("moves to new addresses: peer URL {}, client URL {}", new.peer_url, new.client_url);
                 let advice = "Make sure that firewalls and DNS let the other members and the clients reach these URLs";
-                relocation.checks.push(Check::new("address", name, Verdict::Warn, message, advice));
+                relocation.checks.push(Check::new(CheckKind::Address, name, Verdict::Warn, message, advice));
                 relocation.configs.insert(name.clone(), changed);
             }
             Err(reason) => relocation.checks.push(failed_check(reason)),
@@ -126,7 +126,13 @@ async fn plan_certificate_reissue(
         return Ok(ReversibleActions::default());
     }
     let failed_check = |error: CallError| {
-        Check::new("certificate", &member.name, Verdict::Fail, error.to_string(), "Fix this problem, then plan again")
+        Check::new(
+            CheckKind::Certificate,
+            &member.name,
+            Verdict::Fail,
+            error.to_string(),
+            "Fix this problem, then plan again",
+        )
     };
     let connection = planner.connect(&host.id, &host.name).await.map_err(|error| failed_check(error.into()))?;
     let files = TlsFiles::read(&connection, config).await.map_err(failed_check)?;

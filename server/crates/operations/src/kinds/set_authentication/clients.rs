@@ -9,7 +9,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
 use quorate_domain::operations::acceptance::BROKEN_CLIENTS;
 use quorate_domain::operations::clients::{ClientStatus, list_names};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
 use quorate_rules::clusters::patroni::{describe_nodes, etcd_requires_login_for_lease_renewal};
 use quorate_rules::operations::clients::before_authentication;
@@ -53,7 +53,7 @@ impl DetectedClients {
             let advice =
                 "Use TLS, and create a user with the role root that is named like the certificate's Common Name";
             let has_user = uses_tls && auth.writers(&Key::raw(KUBERNETES_PREFIX)).iter().any(|user| *user != ROOT);
-            Check::new("kubernetes", "", if has_user { Verdict::Warn } else { Verdict::Fail }, message, advice)
+            Check::new(CheckKind::Kubernetes, "", if has_user { Verdict::Warn } else { Verdict::Fail }, message, advice)
         }));
         checks
     }
@@ -82,7 +82,7 @@ impl DetectedClients {
         let others = clients.iter().filter(|it| it.status == ClientStatus::NotMoved && it.patroni_node.is_none());
         let message = format!("no etcd user exists, so these clients cannot log in: {}", list_names(others)?);
         let advice = "Use Add application for each client, unless it only reads /metrics or /health";
-        Some(Check::new("client_login", "", Verdict::Fail, message, advice))
+        Some(Check::new(CheckKind::ClientLogin, "", Verdict::Fail, message, advice))
     }
 }
 
@@ -94,7 +94,7 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
     users.retain(|user| *user != ROOT);
     if !users.is_empty() {
         let message = format!("{nodes}. Users with access to {prefix}: {}", users.join(", "));
-        return Check::new("patroni_login", scope.name(), Verdict::Pass, message, "");
+        return Check::new(CheckKind::PatroniLogin, scope.name(), Verdict::Pass, message, "");
     }
 
     let message =
@@ -103,7 +103,7 @@ fn patroni_login_check(scope: &PatroniScope, nodes: &[PatroniNode], auth: &EtcdA
         "Use Add application to create a user with readwrite access to the prefix {prefix}. Every node needs the login \
          in its etcd3 section. Reload Patroni if you add it now"
     );
-    Check::new("patroni_login", scope.name(), verdict, message, advice)
+    Check::new(CheckKind::PatroniLogin, scope.name(), verdict, message, advice)
 }
 
 fn patroni_version_check(scope: &PatroniScope, nodes: &[PatroniNode], etcd: Version) -> Option<Check> {

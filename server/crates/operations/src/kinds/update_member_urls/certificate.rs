@@ -9,7 +9,7 @@ use crate::steps::{ReversibleActions, files};
 use quorate_domain::Timestamp;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::membership::UpdateUrlsParams;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::ClusterPki;
 
 /// A TLS listener that moves to another name or address.
@@ -44,7 +44,8 @@ pub(super) async fn reissue(
     let (false, Some(host), Ok(config)) = (address_changes.is_empty(), &member.connection, &member.config) else {
         return Ok(ReversibleActions::default());
     };
-    let failed = |reason| Check::new("certificate", &name, Verdict::Fail, reason, "Fix this problem, then plan again");
+    let failed =
+        |reason| Check::new(CheckKind::Certificate, &name, Verdict::Fail, reason, "Fix this problem, then plan again");
     let files = TlsFiles::read(host, config).await.map_err(&failed)?;
     let pki = planner.secrets.pki(&params.cluster).await.map_err(&failed)?;
     reissue_actions(&name, config, &files, &address_changes, &pki, (planner.environment.now(), &params.token))

@@ -43,7 +43,13 @@ impl UrlPreflight {
             Ok(facts) => result.checks.extend(address_checks(&facts, &member_ref, params)),
             Err(error) => {
                 let advice = "Fix the connection on the host's page, then review the plan again";
-                result.checks.push(Check::new("contact", &member_ref.name, Verdict::Fail, error.to_string(), advice));
+                result.checks.push(Check::new(
+                    CheckKind::Contact,
+                    &member_ref.name,
+                    Verdict::Fail,
+                    error.to_string(),
+                    advice,
+                ));
             }
         }
         if member_ref.peer_url != params.peer_url
@@ -81,7 +87,7 @@ async fn peer_port_check(from: &ClusterMember, name: &str, to: &(String, u16)) -
     let results = match ports::probe(connection, std::slice::from_ref(to)).await {
         Ok(results) => results,
         Err(error) => {
-            return Some(Check::undecided(CheckKind::PeerPort.name(), from.name(), "the new peer port", error));
+            return Some(Check::undecided(CheckKind::PeerPort, from.name(), "the new peer port", error));
         }
     };
     Some(preflight::port_check(&from.name(), name, to.1, results.first().copied()?))
@@ -106,7 +112,7 @@ fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrls
             Some(p) => (Verdict::Fail, format!("in use by {}", p.process.as_deref().unwrap_or("another process"))),
         };
         let advice = "Stop the process that uses the port, or choose another port";
-        checks.push(Check::new(format!("port_{port}"), &member_ref.name, verdict, message, advice));
+        checks.push(Check::port(port, &member_ref.name, verdict, message, advice));
         if let Ok(ip) = address.parse::<IpAddr>()
             && !current.iter().any(|(current, _)| *current == address)
         {
@@ -118,7 +124,7 @@ fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrls
             };
             let advice = "etcd can listen only on local addresses. Assign this address to the host first, or choose \
                  another address";
-            checks.push(Check::new("address", &member_ref.name, verdict, message, advice));
+            checks.push(Check::new(CheckKind::Address, &member_ref.name, verdict, message, advice));
         }
     }
     checks

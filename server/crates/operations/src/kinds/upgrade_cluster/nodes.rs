@@ -6,7 +6,7 @@ use crate::error::CallError;
 use crate::inspection::installation::Binaries;
 use crate::membership::{ClusterMember, PlanningContext};
 use quorate_domain::etcd::version::Version;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;
 use quorate_rules::monitoring::listeners::http_listener;
 use std::ops::Range;
@@ -36,7 +36,7 @@ pub(super) fn of(context: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>>
             Ok(node) => nodes.push(node),
             Err(reason) => {
                 let advice = "Every member must be healthy and manageable. Fix or remove this member first";
-                failed.push(Check::new("member_ready", member.name(), Verdict::Fail, reason, advice));
+                failed.push(Check::new(CheckKind::MemberReady, member.name(), Verdict::Fail, reason, advice));
             }
         }
     }
@@ -73,11 +73,12 @@ impl Node<'_> {
         let (free, needed) = (self.facts.free, DISK_BYTES_PER_RELEASE * releases as u64);
         let verdict = if free < needed { Verdict::Fail } else { Verdict::Pass };
         let message = format!("{} free next to {binary}, {} required", format_bytes(free), format_bytes(needed));
-        let mut checks = vec![Check::new("staging_space", &name, verdict, message, "Free some space on the host")];
+        let mut checks =
+            vec![Check::new(CheckKind::StagingSpace, &name, verdict, message, "Free some space on the host")];
         if let Some(installed) = self.facts.installed.filter(|installed| *installed != self.running) {
             let message = format!("the member runs etcd {}, but {binary} is {installed}", self.running);
             let advice = format!("A rollback starts the member on etcd {installed}");
-            checks.push(Check::new("installed_binary", &name, Verdict::Warn, message, advice));
+            checks.push(Check::new(CheckKind::InstalledBinary, &name, Verdict::Warn, message, advice));
         }
         checks
     }

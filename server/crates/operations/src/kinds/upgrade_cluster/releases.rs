@@ -10,7 +10,7 @@ use futures::future::join_all;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::packages::{PackageManager, Packages, PinnedPackage, shared_releases};
 use quorate_domain::operations::install::{BinarySource, InstallParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::upgrade::{self, UpgradeParams};
 use quorate_remote::releases::newest_available_version;
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,7 +123,7 @@ fn packages(nodes: &[Node], path: &[Version]) -> Releases {
                 (Verdict::Pass, format!("available from {}", manager.name()), String::new())
             }
         };
-        Check::new("release", node.member.name(), verdict, message, advice)
+        Check::new(CheckKind::Release, node.member.name(), verdict, message, advice)
     };
     Releases {
         path: path.to_vec(),
@@ -155,7 +155,13 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
         let (name, binary) = (node.member.name(), &node.config.binary);
         if node.facts.arch.is_none() {
             let advice = "An archive requires an x86_64 or aarch64 host";
-            checks.push(Check::new("release", &name, Verdict::Fail, "cannot unpack an archive on this host", advice));
+            checks.push(Check::new(
+                CheckKind::Release,
+                &name,
+                Verdict::Fail,
+                "cannot unpack an archive on this host",
+                advice,
+            ));
         }
         if let Some(packages) = &node.facts.packages {
             let advice = match packages.can_hold {
@@ -165,7 +171,7 @@ async fn archives(nodes: &[Node<'_>], path: &[Version], source: BinarySource, ba
                 }
             };
             let message = format!("{binary} belongs to a package and is replaced with the binary from an archive");
-            checks.push(Check::new("package", &name, Verdict::Warn, message, advice));
+            checks.push(Check::new(CheckKind::Package, &name, Verdict::Warn, message, advice));
         }
     }
     Releases { path: path.to_vec(), source, archives: versions.into_iter().zip(resolved).collect(), checks, warnings }

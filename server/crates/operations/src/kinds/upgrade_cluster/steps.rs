@@ -15,7 +15,7 @@ use quorate_domain::MemberId;
 use quorate_domain::clusters::ConnectionMode;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::install::BinarySource;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_rules::etcd::settings::translate;
 use quorate_rules::monitoring::listeners::{http_listener, is_reachable_only_locally, resolve_listener_url};
 
@@ -189,7 +189,7 @@ impl StepBuilder<'_> {
     fn add_failed_check(&mut self, index: usize, reason: String) {
         let name = self.members[index].node.member.name();
         let advice = "Change the member's configuration manually, then review the plan again";
-        self.plan.checks.push(Check::new("etcd_conf", name, Verdict::Fail, reason, advice));
+        self.plan.checks.push(Check::new(CheckKind::EtcdConf, name, Verdict::Fail, reason, advice));
     }
 
     /// Prepares the cluster for its first member on the minor version of `to`.
@@ -362,7 +362,7 @@ impl StepBuilder<'_> {
         if !translation.dropped.is_empty() {
             let message = format!("removed, because etcd {to} has no equivalent: {}", translation.dropped.join(", "));
             let advice = "Confirm that the cluster does not depend on these settings";
-            self.plan.checks.push(Check::new("removed_settings", name, Verdict::Warn, message, advice));
+            self.plan.checks.push(Check::new(CheckKind::RemovedSettings, name, Verdict::Warn, message, advice));
         }
         self.update_leader_after_restart(member.listed.id);
         self.members[index].config = config;

@@ -22,7 +22,7 @@ use quorate_domain::hosts::{EtcdFacts, HostFacts, HostSummary};
 use quorate_domain::names::{next_in_sequence, split_url};
 use quorate_domain::operations::install::{BinarySource, InstallMember, InstallParams};
 use quorate_domain::operations::membership::check_new_members;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use std::collections::BTreeMap;
 
 /// Inspects the hosts of the new members and completes the request.
@@ -71,7 +71,13 @@ async fn inspect_layouts(
                             "Wait until a former member is fenced. On a new host, create the container without starting it"
                         }
                     };
-                    joining.checks.push(Check::new("manifest", &host.name, Verdict::Fail, reason.to_string(), advice));
+                    joining.checks.push(Check::new(
+                        CheckKind::Manifest,
+                        &host.name,
+                        Verdict::Fail,
+                        reason.to_string(),
+                        advice,
+                    ));
                 }
             }
         }
@@ -100,7 +106,7 @@ async fn inspect_layouts(
             Err(reason) => {
                 let message = format!("cannot reuse the unit of {}: {reason}", old.name());
                 let advice = "Correct this on the host, or select another host";
-                joining.checks.push(Check::new("settings", &host.name, Verdict::Fail, message, advice));
+                joining.checks.push(Check::new(CheckKind::Settings, &host.name, Verdict::Fail, message, advice));
             }
         }
         return Ok(joining);
@@ -188,8 +194,10 @@ async fn listener_check(new: &NewMember, surveyed: &SurveyedHost, leaving: &[&Cl
         return None;
     }
     match listen_check::conflict(host, &new.config, None).await {
-        Ok(conflict) => Some(Check::new("listeners", host.name(), Verdict::Fail, conflict?, listen_check::ADVICE)),
-        Err(error) => Some(Check::undecided("listeners", host.name(), "the additional listeners", error)),
+        Ok(conflict) => {
+            Some(Check::new(CheckKind::Listeners, host.name(), Verdict::Fail, conflict?, listen_check::ADVICE))
+        }
+        Err(error) => Some(Check::undecided(CheckKind::Listeners, host.name(), "the additional listeners", error)),
     }
 }
 
@@ -397,29 +405,29 @@ async fn existing_certificates(template: &Template, new: &NewMember, surveyed: &
 /// Checks for the template settings that new members cannot copy.
 pub(super) fn template_checks(template: &Template) -> Vec<Check> {
     let mut checks = Vec::new();
-    let mut add = |name: &str, verdict, message: String, advice: &str| {
-        checks.push(Check::new(name, &template.identity.name, verdict, message, advice));
+    let mut add = |kind: CheckKind, verdict, message: String, advice: &str| {
+        checks.push(Check::new(kind, &template.identity.name, verdict, message, advice));
     };
     if is_local_url(&template.peer_url) {
         let message = format!("other hosts cannot reach the peer URL {}", template.peer_url);
-        add("peer_url", Verdict::Fail, message, "Change this member's peer URL first");
+        add(CheckKind::PeerUrl, Verdict::Fail, message, "Change this member's peer URL first");
     }
     if let Some(dir) = template.config.get("wal-dir") {
         let message =
             format!("existing members store the WAL in {dir}, but new members store it in the data directory");
         let advice = "To use a dedicated WAL disk, choose Move the data afterwards";
-        add("wal_dir", Verdict::Warn, message, advice);
+        add(CheckKind::WalDir, Verdict::Warn, message, advice);
     }
     let private = template.config.private_variables();
     if !private.is_empty() {
         let message = format!("variables that may contain secrets are not copied: {}", private.join(", "));
-        add("settings", Verdict::Warn, message, "If the new members need them, add them manually");
+        add(CheckKind::Settings, Verdict::Warn, message, "If the new members need them, add them manually");
     }
     let omitted = template.omitted_etcdctl_variables();
     if !omitted.is_empty() {
         let message = format!("variables that name files on this member's host are not copied: {}", omitted.join(", "));
         let advice = "To use etcdctl on a new host, install a client certificate there and set these variables";
-        add("etcdctl_files", Verdict::Warn, message, advice);
+        add(CheckKind::EtcdctlFiles, Verdict::Warn, message, advice);
     }
     checks
 }
@@ -428,14 +436,14 @@ fn member_checks(template: &Template, new: &NewMember, surveyed: &SurveyedHost) 
     let mut checks = new.certificates.checks.clone();
     let Ok(facts) = &surveyed.facts else { return checks };
     let MemberTranslation { to, dns, .. } = &new.translation;
-    let mut add = |name: &str, verdict, message: String, advice: &str| {
-        checks.push(Check::new(name, &to.name, verdict, message, advice));
+    let mut add = |kind: CheckKind, verdict, message: String, advice: &str| {
+        checks.push(Check::new(kind, &to.name, verdict, message, advice));
     };
     if template.advertised_dns_names().iter().any(|name| !dns.contains_key(name)) {
         let message =
             format!("will advertise its IP address, because the members cannot resolve {} to it", to.hostname);
         add(
-            "host_name",
+            CheckKind::HostName,
             Verdict::Warn,
             message,
             "To advertise a name, add the host to DNS or to the members' /etc/hosts",
@@ -444,11 +452,11 @@ fn member_checks(template: &Template, new: &NewMember, surveyed: &SurveyedHost) 
     if template.packaged && new.unit == UnitSource::Local && !facts.etcd.packaged {
         let message = "the members use the etcd package, but this host gets the binaries and a copy of the unit".into();
         let advice = "To use the package, refresh the host's package lists so that they offer this version";
-        add("package", Verdict::Warn, message, advice);
+        add(CheckKind::Package, Verdict::Warn, message, advice);
     }
     for path in template.required_files().iter().filter(|path| !surveyed.ownership.contains_key(*path)) {
         let advice = "The console does not copy token signing keys or revocation lists. Copy the file to this host";
-        add("required_file", Verdict::Fail, format!("{path} not found"), advice);
+        add(CheckKind::RequiredFile, Verdict::Fail, format!("{path} not found"), advice);
     }
     checks
 }
@@ -458,7 +466,7 @@ impl JoinPlan {
     fn without_template(mut self, reason: &str) -> Self {
         let message = format!("cannot copy the configuration of an existing member: {reason}");
         let advice = "At least one member must run as a systemd unit on a registered, reachable host";
-        self.checks.push(Check::new("settings", "", Verdict::Fail, message, advice));
+        self.checks.push(Check::new(CheckKind::Settings, "", Verdict::Fail, message, advice));
         Self { new_members: Vec::new(), survey: Survey::default(), ..self }
     }
 }

@@ -14,7 +14,7 @@ use quorate_domain::clusters::{ClusterMemberRecord, Layout};
 use quorate_domain::hosts::{EtcdFacts, HostSummary};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::Host;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -56,7 +56,7 @@ impl Neighbor {
             (Verdict::Fail, format!("{name} of another cluster already uses {}", conflicts.join(", ")))
         };
         let advice = "A new member copies the unit, ports and paths of its cluster's members. Select another host";
-        Check::new("shared_host", host, verdict, message, advice)
+        Check::new(CheckKind::SharedHost, host, verdict, message, advice)
     }
 }
 
@@ -77,7 +77,7 @@ fn shared_binary_check(host: &str, installed: &EtcdFacts, params: &InstallParams
     } else {
         return None;
     };
-    Some(Check::new("shared_binary", host, Verdict::Fail, message, advice))
+    Some(Check::new(CheckKind::SharedBinary, host, Verdict::Fail, message, advice))
 }
 
 /// Whether the inventory has a member of a cluster other than `own` on `host`.
@@ -143,7 +143,7 @@ impl JoinPlan {
                 Err(error) => {
                     let message = format!("cannot read the configuration of another cluster's member: {error}");
                     let advice = "Repair that member first, or select another host";
-                    self.checks.push(Check::new("shared_host", &host.name, Verdict::Fail, message, advice));
+                    self.checks.push(Check::new(CheckKind::SharedHost, &host.name, Verdict::Fail, message, advice));
                 }
             }
         }

@@ -9,7 +9,7 @@ use crate::effect::{Action, Issuer, PkiWork};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::is_local_url;
 use quorate_domain::names::is_loopback;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::{CertificateInfo, ClusterPki};
 
 #[derive(Default)]
@@ -90,7 +90,13 @@ impl Template {
                 }
                 Err(_) if present.is_some_and(|pair| requirements.are_met_by(&pair.info, &self.tls, sources.now)) => {
                     let message = format!("keeps the certificate in {certificate}, which the members trust");
-                    planned.checks.push(Check::new("certificate", requirements.member, Verdict::Pass, message, ""));
+                    planned.checks.push(Check::new(
+                        CheckKind::Certificate,
+                        requirements.member,
+                        Verdict::Pass,
+                        message,
+                        "",
+                    ));
                 }
                 Err(check) if planned.checks.contains(&check) => {}
                 Err(check) => planned.checks.push(check),
@@ -109,7 +115,7 @@ fn shared_file_check(member: &str, path: &str, is_usable: bool) -> Check {
         (Verdict::Fail, format!("another cluster's member uses {path}, which is not valid for this cluster"))
     };
     let advice = "Replace the file with one that is valid for both clusters, or select another host";
-    Check::new("shared_files", member, verdict, message, advice)
+    Check::new(CheckKind::SharedFiles, member, verdict, message, advice)
 }
 
 /// Returns a warning if the tool that deploys `shared` to all members must add names to it for the new member.
@@ -177,7 +183,7 @@ impl<'a> CertificateRequirements<'a> {
                 let message = format!("peer-cert-allowed-cn rejects the uploaded certificate \"{}\"", info.subject);
                 let advice =
                     format!("Upload a certificate with the Common Name {}", self.allowed_common_names.join(" or "));
-                Err(Check::new("certificate", self.member, Verdict::Fail, message, advice))
+                Err(Check::new(CheckKind::Certificate, self.member, Verdict::Fail, message, advice))
             }
             _ => Ok(issuer),
         }

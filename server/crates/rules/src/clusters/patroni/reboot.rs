@@ -4,7 +4,7 @@ use super::placement::Placement;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use quorate_domain::operations::host_maintenance::RebootRisk;
-use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 
 /// The result of searching all etcd clusters for the Patroni nodes of a host without members.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,7 @@ impl NodeSearch {
             _ => "the host's Patroni nodes use several etcd clusters, and only the first is checked and locked",
         };
         Some(Check::new(
-            "patroni_node",
+            CheckKind::PatroniNode,
             host,
             Verdict::Warn,
             message,
@@ -48,7 +48,7 @@ pub fn placement_check(scope: &PatroniScope, node: &PatroniNode, placements: &[P
         let message =
             format!("the Patroni {role} {} ({address}) matches no registered host, so it is not checked", node.name);
         let advice = "Register its host, or make sure that it runs on no host that goes down";
-        Check::new("patroni_node", format!("{} in {}", node.name, scope.name()), Verdict::Warn, message, advice)
+        Check::new(CheckKind::PatroniNode, format!("{} in {}", node.name, scope.name()), Verdict::Warn, message, advice)
     })
 }
 
@@ -56,7 +56,7 @@ pub fn placement_check(scope: &PatroniScope, node: &PatroniNode, placements: &[P
 pub fn unknown_process_check(host: &str) -> Check {
     let message = "Patroni runs on the host, but the console has not found its node in etcd";
     let advice = "Check with `patronictl list` that the host runs no primary, and that Patroni is not paused";
-    Check::new("patroni_node", host, Verdict::Warn, message, advice)
+    Check::new(CheckKind::PatroniNode, host, Verdict::Warn, message, advice)
 }
 
 pub fn failsafe_check(scope: &PatroniScope, nodes: &[PatroniNode]) -> Option<Check> {
@@ -66,7 +66,7 @@ pub fn failsafe_check(scope: &PatroniScope, nodes: &[PatroniNode]) -> Option<Che
             "Run `patronictl edit-config {} -s failsafe_mode=true`. This helps only while every Patroni node responds",
             scope.scope
         );
-        Check::new("failsafe_mode", scope.name(), Verdict::Warn, message, advice)
+        Check::new(CheckKind::FailsafeMode, scope.name(), Verdict::Warn, message, advice)
     })
 }
 
