@@ -131,7 +131,8 @@ impl EndpointResolver for Clusters {
         }
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
         let via =
-            quorate_operations::route::transport(cluster.reach, &url, container_of(cluster, member), host).await?;
+            quorate_operations::planner::route::transport(cluster.reach, &url, container_of(cluster, member), host)
+                .await?;
         let access = match &cluster.access {
             Some(id) => self.load_credentials(id).await?,
             None => Access::default(),
@@ -149,7 +150,8 @@ impl EndpointResolver for Clusters {
         let url = resolve_listener_url(listener, &client.url);
         let mode = if is_reachable_only_locally(&url, &client.url) { ConnectionMode::Ssh } else { cluster.reach };
         let host = member.host.as_ref().map(|host| self.hosts.connected(host));
-        let via = quorate_operations::route::transport(mode, &url, container_of(cluster, member), host).await?;
+        let via =
+            quorate_operations::planner::route::transport(mode, &url, container_of(cluster, member), host).await?;
         Ok(MemberEndpoint { url, via, access: client.access })
     }
 }

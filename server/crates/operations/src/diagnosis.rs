@@ -2,23 +2,27 @@
 
 mod boot;
 mod claims;
+pub(crate) mod drift;
 mod links;
+pub mod proven;
 mod reading;
+pub(crate) mod reversions;
+pub(crate) mod revert;
 #[cfg(test)]
 pub(crate) mod sample;
 mod stop_check;
 mod trial;
 mod volumes;
 
-use crate::turns::join_hosts;
+use crate::planner::turns::join_hosts;
 pub use reading::ReadingRequest;
 
-use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, StartChange};
 use crate::error::CallError;
 use crate::inspection::process::data_users_argv;
 use crate::inspection::service::{self, quotable};
 use crate::inspection::{Inspection, Part};
+use crate::plan::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, StartChange};
+use crate::planner::Planner;
 use futures::future::join_all;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView, config};
@@ -100,7 +104,7 @@ impl InspectedMember {
         );
 
         let guard = Effect::Guard { condition: Condition::succeeds(data_users_argv(layout, config)), otherwise };
-        Some(Action::from(guard).unless(crate::service::of(layout).is_ready()))
+        Some(Action::from(guard).unless(crate::plan::service::of(layout).is_ready()))
     }
 
     async fn may_span_two_processes(&self) -> bool {

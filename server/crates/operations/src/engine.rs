@@ -3,15 +3,21 @@
 //! A log entry is committed before its effects begin, so an operation can resume from the log after a crash or a
 //! dropped task. `core::operations` creates the operation, its locks and its audit record in one transaction.
 
+pub mod executor;
+pub mod recovery;
+pub mod render;
+pub mod runbook;
+
+pub use host_lock::prepare_again;
 pub use remaining::remaining_runbook;
 pub use user_actions::PreparedAction;
 
-use crate::context::{EngineEvents, Planner};
 use crate::error::{OperationError, PlanError};
-use crate::executor::{Executor, LaneWork};
+use crate::kinds;
 use crate::plan::Plan;
-use crate::recovery::{self, RecoveryAction, UnfinishedOperation};
-use crate::{kinds, open_clients, render};
+use crate::planner::open_clients;
+use crate::planner::{EngineEvents, Planner};
+use executor::{Executor, LaneWork};
 use futures::future::OptionFuture;
 use lanes::StepError;
 use quorate_domain::backups::snapshots::SurvivorSummary;
@@ -22,6 +28,7 @@ use quorate_domain::operations::{LogKind, OperationKind, OperationParams, Operat
 use quorate_domain::redaction::redact_message;
 use quorate_domain::{ClusterId, OperationId, SnapshotId};
 use quorate_store::{NewOperation, OperationRow, Store, StoreError};
+use recovery::{RecoveryAction, UnfinishedOperation};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,6 +38,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 mod fallback;
+mod host_lock;
 mod lanes;
 mod outcome;
 mod output;
@@ -162,7 +170,7 @@ impl Engine {
             let (needs, clocks) = tokio::join!(planner.check_needs(&plan), planner.check_certificate_clocks(&plan));
             plan.checks.extend(needs.into_iter().chain(clocks));
         }
-        crate::runbook::add_container_logins(&mut plan);
+        crate::engine::runbook::add_container_logins(&mut plan);
 
         // These only add text.
         planner.add_zone_warning(&mut plan).await?;

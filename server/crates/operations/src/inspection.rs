@@ -5,14 +5,16 @@
 mod directories;
 pub(crate) mod host;
 pub(crate) mod installation;
+pub(crate) mod listen_check;
 pub(crate) mod process;
 pub mod service;
+pub mod survivor;
 pub(crate) mod tls;
 
 pub(crate) use directories::Directories;
 
-use crate::config::{MemberConfig, ReadError};
 use crate::error::CallError;
+use crate::plan::config::{MemberConfig, ReadError};
 use installation::{Binaries, Installation};
 use process::Process;
 use quorate_domain::clusters::Layout;

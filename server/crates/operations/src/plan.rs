@@ -1,16 +1,28 @@
-//! A plan: steps of parallel lanes. `digest` binds a start to the plan that was reviewed.
+//! A plan: steps of parallel lanes, and the builders of their actions. `digest` binds a start to the reviewed plan.
 
+pub mod config;
+pub(crate) mod config_actions;
+mod diff;
 mod digest;
+pub(crate) mod durability;
+pub mod effect;
+pub(crate) mod file_set;
 mod impact;
+pub mod rescue;
 mod result;
+pub mod retire;
 mod role;
+pub mod service;
+pub mod shell;
+pub mod steps;
 mod warning;
 
+pub(crate) use diff::visible_diff;
 pub(crate) use result::{final_health_check_target, final_members, restarts_members};
 pub use role::StepRole;
 pub use warning::Warning;
 
-use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, PkiWork, ReversibleActions, Run};
+use effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, PkiWork, ReversibleActions, Run};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::acceptance::Acceptance;

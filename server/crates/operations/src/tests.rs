@@ -1,27 +1,29 @@
-//! The modules of this crate depend on each other in one direction only.
+//! The folders of this crate, and the modules in each, depend on each other in one direction only.
 
 use quorate_testkit::imports::upward_imports;
 use std::path::Path;
 
-/// Each module may use the modules before it.
-const ORDER: &[&str] = &[
-    // Plans as data, and the actions that they consist of.
-    "turns error shell recovery host_watch addresses effect service survivor route plan open_clients steps config",
-    "inspection config_actions file_set retire rescue durability",
-    // The planner, and what it reads from clusters and hosts.
-    "context quorum_probe observe certificates capabilities bulk former_members consistency managed_by",
-    "listen_check provision shutdowns discover membership",
-    // Diagnosis.
-    "diagnosis proven revert reversions",
-    // The parts that several kinds share.
-    "space upgrade_clients patroni host_maintenance restoring firewall needs leftovers shared_files zones",
-    // Showing and running plans.
-    "runbook render drift executor kinds engine",
+/// Each folder may use the folders before it, and each of its modules the modules before it.
+const ORDER: &[(&str, &str)] = &[
+    ("plan", "shell effect service steps config config_actions file_set retire rescue durability digest impact result"),
+    ("inspection", ""),
+    ("planner", "turns host_watch addresses route open_clients quorum_probe observe former_members discover"),
+    (
+        "shared",
+        "certificates capabilities bulk consistency managed_by provision shutdowns membership space upgrade_clients \
+         patroni host_maintenance restoring firewall needs leftovers shared_files zones",
+    ),
+    ("diagnosis", "proven revert reversions drift"),
+    ("kinds", ""),
+    ("engine", "recovery runbook render executor fallback host_lock lanes outcome output remaining user_actions"),
 ];
 
 #[test]
 fn modules_follow_the_dependency_order() {
-    let order = Vec::from_iter(ORDER.iter().flat_map(|line| line.split(' ')));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    assert_eq!(upward_imports(&source, &order), Vec::<String>::new());
+    let mut upward = upward_imports(&source, &Vec::from_iter(ORDER.iter().map(|(folder, _)| *folder)));
+    for (folder, modules) in ORDER {
+        upward.extend(upward_imports(&source.join(folder), &Vec::from_iter(modules.split_whitespace())));
+    }
+    assert_eq!(upward, Vec::<String>::new());
 }

@@ -1,7 +1,7 @@
 //! Whether backup storage is on the console's own machine.
 
 use crate::blocking::blocking;
-use quorate_operations::route;
+use quorate_operations::planner::route;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::os::unix::fs::MetadataExt;

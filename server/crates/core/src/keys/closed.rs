@@ -7,7 +7,7 @@ use crate::keys::Keys;
 use crate::permit::{Permit, act};
 use quorate_domain::operations::OperationState;
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind};
-use quorate_operations::effect::ClusterTarget;
+use quorate_operations::plan::effect::ClusterTarget;
 use quorate_operations::{Planner, engine};
 use std::time::Duration;
 

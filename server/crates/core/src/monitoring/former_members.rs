@@ -6,8 +6,8 @@ use futures::future::join_all;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::FormerEndpoint;
 use quorate_domain::names::split_url;
-use quorate_operations::effect::MemberTarget;
-use quorate_operations::former_members::members_in_plans;
+use quorate_operations::plan::effect::MemberTarget;
+use quorate_operations::planner::former_members::members_in_plans;
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -13,7 +13,7 @@ use quorate_domain::operations::plan::Verdict;
 use quorate_domain::redaction::redact_message;
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_operations::CallError;
-use quorate_operations::turns::{self, join_hosts};
+use quorate_operations::planner::turns::{self, join_hosts};
 use quorate_remote::Command;
 use quorate_rules::clusters::zones::critical_zones;
 use quorate_rules::monitoring::findings::update_restorability;

@@ -8,7 +8,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::{FindingCode, Reversion};
 use quorate_operations::InspectedCluster;
-use quorate_operations::proven::{Circumstances, Histories};
+use quorate_operations::diagnosis::proven::{Circumstances, Histories};
 use quorate_rules::monitoring::changes::Reading;
 use quorate_rules::monitoring::diagnosis::Diagnosis;
 use std::collections::BTreeMap;

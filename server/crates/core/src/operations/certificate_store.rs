@@ -5,8 +5,8 @@ use quorate_domain::pki::CaSlot;
 use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
 use quorate_operations::CallError;
-use quorate_operations::context::CertificateStore;
-use quorate_operations::effect::{Issuer, PkiWork};
+use quorate_operations::plan::effect::{Issuer, PkiWork};
+use quorate_operations::planner::CertificateStore;
 use quorate_pki::{KeyPair, KeyType};
 
 #[async_trait::async_trait]

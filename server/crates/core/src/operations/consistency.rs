@@ -6,7 +6,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict};
-use quorate_operations::effect::ClusterTarget;
+use quorate_operations::plan::effect::ClusterTarget;
 use quorate_rules::clusters::hash_cost::{HashCost, hashed_bytes};
 use quorate_rules::monitoring::findings::Comparison;
 use std::collections::HashMap;

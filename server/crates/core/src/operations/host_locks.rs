@@ -14,7 +14,7 @@ use quorate_domain::operations::host_maintenance::{HostLock, LockOwner, RebootRi
 use quorate_domain::operations::plan::{Check, CheckKind, OperationClass, Verdict};
 use quorate_domain::operations::{OperationAction, OperationKind, OperationState, OperationSummary};
 use quorate_domain::{Action, ClusterId, OperationId, Problem, ProblemKind, Scope};
-use quorate_operations::kinds::maintain_host::prepare_again;
+use quorate_operations::engine::prepare_again;
 use quorate_operations::{Plan, is_host_of};
 use serde_json::json;
 use std::collections::HashMap;

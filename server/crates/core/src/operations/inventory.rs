@@ -22,11 +22,11 @@ use quorate_domain::{
 use quorate_etcd::{Access, GuardedTxn, Pair, Write, content};
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::{KeyChange, KeyChanges};
-use quorate_operations::context::{
+use quorate_operations::diagnosis::proven::{Histories, ProvenSet};
+use quorate_operations::plan::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
+use quorate_operations::planner::{
     CertificateStore, ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
 };
-use quorate_operations::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
-use quorate_operations::proven::{Histories, ProvenSet};
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
 use quorate_revision_log::KeyValue;
@@ -651,7 +651,7 @@ mod tests {
     use crate::testing::test_console;
     use quorate_domain::clusters::{ConnectionMode, Scheme};
     use quorate_domain::operations::install::InstallParams;
-    use quorate_operations::effect::MemberTarget;
+    use quorate_operations::plan::effect::MemberTarget;
 
     #[tokio::test]
     async fn cluster_registration_creates_one_daily_backup_schedule_only_when_requested() {

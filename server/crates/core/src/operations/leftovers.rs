@@ -10,7 +10,7 @@ use quorate_domain::operations::Replaces;
 use quorate_domain::operations::cleanup::{Leftover, Leftovers, UncheckedHost};
 use quorate_domain::redaction::redact_message;
 use quorate_domain::{Action, OperationId, Problem, SnapshotId, Timestamp};
-use quorate_operations::leftovers::footprint;
+use quorate_operations::shared::leftovers::footprint;
 use quorate_operations::{CallError, Planner};
 use quorate_rules::operations::cleanup::{Footprint, Records};
 use quorate_store::StoreError;

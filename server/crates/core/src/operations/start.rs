@@ -12,8 +12,9 @@ use quorate_domain::operations::host_maintenance::LockOwner;
 use quorate_domain::operations::plan::{Check, CheckKind, PlanView, StartOutcome, StartRequest, Verdict};
 use quorate_domain::operations::{ClaimHolder, OperationAction, OperationKind, OperationParams, Takeover, approval};
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
+use quorate_operations::Plan;
+use quorate_operations::engine::render;
 use quorate_operations::plan::StepRole;
-use quorate_operations::{Plan, render};
 use quorate_rules::monitoring::diagnosis::MemberExit;
 use quorate_rules::unattended::Work;
 use quorate_store::{OperationRow, StoreError};
@@ -442,8 +443,8 @@ mod tests {
 
     #[tokio::test]
     async fn revert_conflicts_only_with_files_that_the_paused_operation_has_reached() {
-        use quorate_operations::effect::LaneLocation;
-        use quorate_operations::steps::files::{self, Ownership};
+        use quorate_operations::plan::effect::LaneLocation;
+        use quorate_operations::plan::steps::files::{self, Ownership};
 
         let (_dir, console) = test_console().await;
         console.start().await.expect("console starts");

@@ -8,9 +8,9 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMod
 use quorate_domain::names::{is_loopback, split_url};
 use quorate_domain::pki::{CertificateInfo, CertificateStatus, CertificateUse};
 use quorate_etcd::{Access, MemberEndpoint};
-use quorate_operations::certificates::{TlsFiles, TlsSide};
-use quorate_operations::config::MemberConfig;
-use quorate_operations::route;
+use quorate_operations::plan::config::MemberConfig;
+use quorate_operations::planner::route;
+use quorate_operations::shared::certificates::{TlsFiles, TlsSide};
 use quorate_pki::{bundle, inspect, inspect_each};
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -7,7 +7,7 @@ use crate::error::CoreError;
 use quorate_domain::pki::{CaSlot, CertificateInfo};
 use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
-use quorate_operations::effect::Issuer;
+use quorate_operations::plan::effect::Issuer;
 use quorate_pki::{Authority, KeyPair, KeyType, bundle, check_dates, inspect, inspect_each};
 use quorate_store::{CLUSTER_ACCESS_PURPOSE, CertificateName, Tx};
 

@@ -5,12 +5,12 @@ mod comparison;
 
 use super::trial::Reuse;
 use super::{InspectedMember, Symptoms};
-use crate::addresses::addresses_of;
-use crate::context::Planner;
-use crate::effect::StartChange;
 use crate::error::CallError;
 use crate::inspection::host::{HostInventory, Scope, Subject};
-use crate::service;
+use crate::plan::effect::StartChange;
+use crate::plan::service;
+use crate::planner::Planner;
+use crate::planner::addresses::addresses_of;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::CauseKind;

@@ -1,9 +1,9 @@
 //! Looks for a second source when a member's log claims that it was removed, or that its data is damaged.
 
-use crate::config::MemberConfig;
 use crate::error::CallError;
 use crate::inspection::Directories;
-use crate::survivor::{self, DataDirState};
+use crate::inspection::survivor::{self, DataDirState};
+use crate::plan::config::MemberConfig;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_remote::{Command, Host};

@@ -2,9 +2,9 @@
 
 pub(super) mod firewall;
 
-use crate::context::Planner;
 use crate::error::CallError;
 use crate::inspection::service;
+use crate::planner::Planner;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::names::{check_address, split_url, url_host};

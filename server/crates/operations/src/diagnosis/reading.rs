@@ -2,13 +2,13 @@
 //! The host's inventory and the log cost commands, and are read only as far as those records need them.
 
 use super::{InspectedMember, REQUEST_TIMEOUT, links};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, MemberTarget};
 use crate::inspection::host::{HostInventory, Redactor, Scope, Subject, TOPICS, configuration, of_kind};
 use crate::inspection::process::{Process, opened_paths};
 use crate::inspection::service::{self, log_lines};
-use crate::survivor;
-use crate::turns::join_hosts;
+use crate::inspection::survivor;
+use crate::plan::effect::{ClusterTarget, MemberTarget};
+use crate::planner::Planner;
+use crate::planner::turns::join_hosts;
 use futures::future::OptionFuture;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberRole};

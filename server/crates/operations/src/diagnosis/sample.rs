@@ -2,7 +2,7 @@
 
 use super::InspectedMember;
 use crate::inspection::Inspection;
-use crate::membership::sample;
+use crate::shared::membership::sample;
 use quorate_rules::monitoring::diagnosis::MemberDiagnosis;
 
 /// The members of `membership::sample::context(3, &[])`, stopped and without faults.

@@ -3,12 +3,12 @@
 
 use super::trial::Reuse;
 use super::{InspectedMember, Symptoms};
-use crate::config::MemberConfig;
-use crate::context::Planner;
-use crate::effect::{Action, Condition, Effect, LaneLocation, StartChange};
 use crate::error::{CallError, OperationError, PlanError};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{Action, Condition, Effect, LaneLocation, StartChange};
+use crate::plan::service;
 use crate::plan::{Lane, Plan};
-use crate::service;
+use crate::planner::Planner;
 use futures::future::join_all;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterMemberRecord;

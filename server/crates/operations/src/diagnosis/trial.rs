@@ -3,12 +3,12 @@
 mod overrides;
 
 use super::{InspectedMember, quotable};
-use crate::config::{MemberConfig, SettingChange};
-use crate::context::{TrialResults, Trials};
-use crate::effect::StartChange;
 use crate::inspection::Inspection;
+use crate::inspection::listen_check;
 use crate::inspection::process::{RunningMember, settings_with_files};
-use crate::listen_check;
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::plan::effect::StartChange;
+use crate::planner::{TrialResults, Trials};
 use quorate_domain::HostId;
 use quorate_domain::monitoring::diagnosis::CauseKind;
 use quorate_remote::{Command, Host};

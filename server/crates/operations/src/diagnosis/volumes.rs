@@ -1,13 +1,13 @@
 //! Records the file systems under a healthy member's data, and notices when the member is without them.
 
 use super::{HostResult, InspectedMember, REQUEST_TIMEOUT, Symptoms};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::inspection::Directories;
 use crate::inspection::host::{HostInventory, Scope, Subject};
+use crate::plan::effect::{ClusterTarget, LaneLocation, MemberTarget};
+use crate::plan::service;
 use crate::plan::{Plan, StepRole};
-use crate::service;
+use crate::planner::Planner;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};

@@ -3,8 +3,8 @@
 //! The log holds its whole state: the rollback request follows the failure, and names an earlier step as its last one.
 
 use super::Engine;
+use crate::engine::executor::LaneWork;
 use crate::error::OperationError;
-use crate::executor::LaneWork;
 use crate::plan::Plan;
 use quorate_domain::operations::LogKind;
 use quorate_store::OperationRow;

@@ -4,10 +4,10 @@
 //! restart.
 
 use super::{Engine, output, step_index};
-use crate::effect::LaneLocation;
+use crate::engine::executor::{CancelCheck, LaneWork, OutputSink, StepContext};
 use crate::error::OperationError;
-use crate::executor::{CancelCheck, LaneWork, OutputSink, StepContext};
 use crate::plan::Lane;
+use crate::plan::effect::LaneLocation;
 use futures::FutureExt;
 use futures::future::join_all;
 use quorate_domain::OperationId;

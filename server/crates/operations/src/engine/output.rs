@@ -1,6 +1,6 @@
 //! Writes a step's output lines in ordered batches. A slow store delays the writer but never the step.
 
-use crate::context::EngineEvents;
+use crate::planner::EngineEvents;
 use quorate_domain::OperationId;
 use quorate_store::{NewOutputLine, Store};
 use std::sync::Arc;

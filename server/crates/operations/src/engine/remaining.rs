@@ -1,8 +1,8 @@
 //! The runbook of a started operation. It never repeats a completed step, even if this console cannot read the plan.
 
 use super::runnable_plan;
-use crate::runbook::render_remaining;
-use crate::shell::quote;
+use crate::engine::runbook::render_remaining;
+use crate::plan::shell::quote;
 use quorate_domain::operations::Progress;
 use quorate_store::OperationRow;
 

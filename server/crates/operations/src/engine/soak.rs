@@ -3,8 +3,8 @@
 //! A soak changes nothing on hosts. Its result is informational and blocks nothing.
 
 use super::{Engine, parse_plan};
+use crate::engine::executor::{StepContext, StepExecutor};
 use crate::error::OperationError;
-use crate::executor::{StepContext, StepExecutor};
 use futures::FutureExt;
 use futures::future::ready;
 use quorate_domain::OperationId;

@@ -4,12 +4,12 @@
 //! tests cover hosts and etcd.
 
 use super::Engine;
-use crate::context::{EngineEvents, Planner};
-use crate::effect::{LaneLocation, Run};
+use crate::engine::executor::{Executor, LaneWork, StepContext};
 use crate::error::OperationError;
-use crate::executor::{Executor, LaneWork, StepContext};
 use crate::plan::Lane;
 use crate::plan::Plan;
+use crate::plan::effect::{LaneLocation, Run};
+use crate::planner::{EngineEvents, Planner};
 use async_trait::async_trait;
 use quorate_domain::hosts::{HostSummary, Trust};
 use quorate_domain::operations::{LogEntry, LogKind, OperationAction, OperationState, OutputLine, Progress};
@@ -294,8 +294,8 @@ fn plans() -> Vec<Plan> {
         restore_in_place::tests::sample_plan(),
         restore_new::tests::sample_plan(),
         return_from_restore::tests::sample_plan(),
-        crate::host_maintenance::tests::sample_lock_plan(),
-        crate::host_maintenance::tests::sample_reboot_plan(),
+        crate::shared::host_maintenance::tests::sample_lock_plan(),
+        crate::shared::host_maintenance::tests::sample_reboot_plan(),
         crate::kinds::revert_change::tests::sample_plan(),
         rolling_restart::tests::sample_plan(),
         rotate_ssh_key::tests::sample_plan(),

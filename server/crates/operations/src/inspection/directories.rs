@@ -1,8 +1,8 @@
 //! A member's data and WAL directories on its host.
 
-use crate::config::{MemberConfig, settings};
 use crate::error::CallError;
-use crate::survivor::{self, DataDirState};
+use crate::inspection::survivor::{self, DataDirState};
+use crate::plan::config::{MemberConfig, settings};
 use quorate_remote::Host;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

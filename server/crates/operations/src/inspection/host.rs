@@ -17,8 +17,8 @@ mod units;
 pub(crate) use redactor::{Redactor, of_kind};
 
 use super::Directories;
-use crate::config::MemberConfig;
 use crate::error::CallError;
+use crate::plan::config::MemberConfig;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host};

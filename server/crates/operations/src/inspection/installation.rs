@@ -1,8 +1,8 @@
 //! Reads a member's installed unit and binaries.
 
 use super::service;
-use crate::config::{FileRole, MemberConfig};
 use crate::error::CallError;
+use crate::plan::config::{FileRole, MemberConfig};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::Layout;
 use quorate_domain::etcd::conf::{DROP_IN_CONTENT, DROP_IN_PATH, UNIT};

@@ -3,18 +3,18 @@
 mod command;
 mod output;
 mod owner;
-mod sample;
+mod summary;
 
 pub(crate) use command::opened_paths;
-pub(crate) use sample::settings_with_files;
+pub(crate) use summary::settings_with_files;
 
 use super::host::{HostInventory, Scope};
 use super::service::{self, LOG_LINES, quotable};
 use super::tls::TlsFiles;
 use super::{Directories, Inspection};
-use crate::config::MemberConfig;
 use crate::error::CallError;
-use crate::survivor::DataDirState;
+use crate::inspection::survivor::DataDirState;
+use crate::plan::config::MemberConfig;
 use command::{command, uses_tls};
 use output::ProcessOutput;
 use quorate_domain::Timestamp;
@@ -27,9 +27,9 @@ use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use quorate_rules::monitoring::diagnosis::{
     ConfigError, Data, EtcdProcess, LIFECYCLE_PATTERN, MemberExit, MemberInspection,
 };
-use sample::{Sample, logged_settings};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use summary::{Sample, logged_settings};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const DATA_USERS_SCRIPT: &str = include_str!("process/data_users.sh");

@@ -1,8 +1,8 @@
 //! Reads the state and the log of a member's etcd from its service manager.
 
-use crate::service::container::ContainerService;
-use crate::service::static_pod;
-use crate::service::systemd::Systemd;
+use crate::plan::service::container::ContainerService;
+use crate::plan::service::static_pod;
+use crate::plan::service::systemd::Systemd;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::{Layout, UnitState};

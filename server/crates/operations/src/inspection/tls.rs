@@ -1,8 +1,8 @@
 //! The TLS files that a member's configuration names. Private keys never leave the host.
 
-use crate::config::MemberConfig;
 use crate::error::CallError;
-use crate::steps::files::Ownership;
+use crate::plan::config::MemberConfig;
+use crate::plan::steps::files::Ownership;
 use quorate_domain::operations::tls::lifetime_days_to_preserve;
 use quorate_domain::pki::CertificateInfo;
 use quorate_remote::{Command, Host};

@@ -1,11 +1,11 @@
 //! Adds members one at a time. Each joins as a learner and is promoted when it has caught up.
 
-use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::join::{self, JoinPlan, JoinRequest};
-use crate::membership::{self, PlanningContext};
 use crate::plan::{Plan, Warning};
-use crate::provision::login;
+use crate::planner::Planner;
+use crate::shared::membership::join::{self, JoinPlan, JoinRequest};
+use crate::shared::membership::{self, PlanningContext};
+use crate::shared::provision::login;
 use quorate_domain::clusters::quorum::{MembershipChange, Tolerance};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::AddMemberParams;
@@ -109,8 +109,8 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::join::tests::join_plan;
-    use crate::membership::sample;
+    use crate::shared::membership::join::tests::join_plan;
+    use crate::shared::membership::sample;
 
     fn plan_with(context: &PlanningContext, edit: impl FnOnce(&mut AddMemberParams)) -> Plan {
         let joining = join_plan(context, &[4], &[]);

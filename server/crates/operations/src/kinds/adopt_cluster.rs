@@ -9,13 +9,13 @@ mod routes;
 mod seed;
 
 use super::install_cluster::{backup_check, only_offer_recording};
-use crate::config::FileRole;
-use crate::context::Planner;
-use crate::effect::{Effect, LaneLocation, NewCluster};
 use crate::error::PlanError;
+use crate::plan::config::FileRole;
+use crate::plan::effect::{Effect, LaneLocation, NewCluster};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::provision::login;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::provision::login;
 use inspect::{ClusterInspection, InspectedMember};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
 use quorate_domain::etcd::settings::default_compaction_mode;
@@ -107,7 +107,9 @@ fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Sch
         access: inspection.imports.access.clone().or_else(|| params.access.clone()),
         daily_backup: params.daily_backup,
         continuous_backup: params.continuous_backup(),
-        managed_by: crate::discover::managed_by(inspection.members.iter().flat_map(|m| m.other_tools.iter().copied())),
+        managed_by: crate::planner::discover::managed_by(
+            inspection.members.iter().flat_map(|m| m.other_tools.iter().copied()),
+        ),
     }
 }
 
@@ -166,7 +168,7 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
         let advice = "Adopt the cluster with a user that has the root role. This user allows only monitoring, so every snapshot fails";
         check(CheckKind::Permissions, "", Verdict::Warn, reason.clone(), advice);
     }
-    checks.extend(inspection.has_v2_keys.then(|| crate::restoring::v2_check("", "the v2 store has keys")));
+    checks.extend(inspection.has_v2_keys.then(|| crate::shared::restoring::v2_check("", "the v2 store has keys")));
     checks.extend(compaction_check(inspection, version));
     for member in &inspection.members {
         checks.extend(member_checks(params, member));

@@ -1,13 +1,13 @@
 //! Deletes the chosen leftovers. The parameters only select from a new listing, so they cannot name any other file.
 //! No step needs etcd or free space on a host.
 
-use crate::context::Planner;
-use crate::effect::{Action, Condition, Effect, LaneLocation};
 use crate::error::PlanError;
-use crate::leftovers::delete_commands;
+use crate::plan::effect::{Action, Condition, Effect, LaneLocation};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::provision::login;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::leftovers::delete_commands;
+use crate::shared::provision::login;
 use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::ClusterRecord;

@@ -1,12 +1,12 @@
 //! Discards the history before a revision.
 
-use crate::context::Planner;
-use crate::effect::SpaceCall;
 use crate::error::PlanError;
-use crate::membership::PlanningContext;
-use crate::observe::Observation;
+use crate::plan::effect::SpaceCall;
 use crate::plan::{Plan, Warning};
-use crate::space;
+use crate::planner::Planner;
+use crate::planner::observe::Observation;
+use crate::shared::membership::PlanningContext;
+use crate::shared::space;
 use quorate_domain::clusters::NOSPACE;
 use quorate_domain::clusters::space::{CompactParams, DEFAULT_KEEP_REVISIONS};
 use quorate_domain::json_u64::JsonU64;
@@ -63,7 +63,7 @@ fn build_plan(context: &PlanningContext, params: &mut CompactParams) -> Result<P
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::space::sample;
+    use crate::shared::space::sample;
 
     fn plan_with(keep: Option<u64>, revision: Option<u64>) -> Result<Plan, PlanError> {
         let context = sample::context(3, &[], &[]);

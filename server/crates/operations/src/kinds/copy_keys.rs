@@ -2,12 +2,12 @@
 //! is then imported.
 
 use super::import_keys::{add_forecast, forecast_at_revision, put_steps};
-use crate::bulk::{self, ImportForecast, PrefixScan, RecordOrigin};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
 use crate::error::{CallError, PlanError};
-use crate::membership::load_record;
 use crate::plan::Plan;
+use crate::plan::effect::{ClusterTarget, KeyFileRef, KeysCall};
+use crate::planner::Planner;
+use crate::shared::bulk::{self, ImportForecast, PrefixScan, RecordOrigin};
+use crate::shared::membership::load_record;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{CopyKeysParams, ImportMode, Key};
@@ -127,7 +127,7 @@ fn describe_location(cluster: &ClusterRecord, prefix: &Key) -> String {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use quorate_domain::ClusterId;
 
     fn params(mode: ImportMode, to: Option<&str>) -> CopyKeysParams {

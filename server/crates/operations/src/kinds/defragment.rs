@@ -1,10 +1,10 @@
 //! Defragments members one at a time, the leader last and after a leadership transfer.
 
-use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Plan, Warning};
-use crate::space::{self, FreeDiskSpace};
+use crate::planner::Planner;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
+use crate::shared::space::{self, FreeDiskSpace};
 use quorate_domain::clusters::NOSPACE;
 use quorate_domain::clusters::space::DefragmentParams;
 use quorate_domain::operations::OperationKind;
@@ -43,7 +43,7 @@ fn build_plan(context: &PlanningContext, params: &DefragmentParams, disks: &Free
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::space::sample;
+    use crate::shared::space::sample;
 
     fn plan_with(context: &PlanningContext, free: u64) -> Plan {
         let params = DefragmentParams { cluster: context.record.id.clone(), members: Vec::new() };

@@ -1,11 +1,11 @@
 //! Deletes all keys with a prefix, after a backup to an encrypted file. Keys written after the review are not deleted.
 
-use crate::bulk::{self, PrefixScan};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
 use crate::error::{CallError, PlanError};
-use crate::membership::load_record;
+use crate::plan::effect::{ClusterTarget, KeyFileRef, KeysCall};
 use crate::plan::{Plan, Warning};
+use crate::planner::Planner;
+use crate::shared::bulk::{self, PrefixScan};
+use crate::shared::membership::load_record;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{DeleteKeysParams, KUBERNETES_PREFIX};
@@ -88,7 +88,7 @@ fn build_plan(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use quorate_domain::keys::Key;
     use quorate_domain::operations::plan::Verdict;
 

@@ -1,15 +1,15 @@
 //! Changes settings that all members share. Members restart one at a time, because etcd reads its settings only at
 //! startup.
 
-use crate::config::{FileRole, MemberConfig, SettingChange};
-use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
-use crate::effect::{ClusterUpdate, SpaceCall, StartChange};
 use crate::error::PlanError;
-use crate::membership::{self, PlanningContext};
+use crate::plan::config::{FileRole, MemberConfig, SettingChange};
+use crate::plan::effect::{ClusterUpdate, SpaceCall, StartChange};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::space;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::membership::{self, PlanningContext};
+use crate::shared::space;
 use quorate_domain::clusters::NOSPACE;
 use quorate_domain::etcd::settings;
 use quorate_domain::etcd::version::Version;
@@ -180,8 +180,8 @@ fn changes_for_member<'s>(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::effect::Effect;
-    use crate::membership::sample;
+    use crate::plan::effect::Effect;
+    use crate::shared::membership::sample;
 
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[]))

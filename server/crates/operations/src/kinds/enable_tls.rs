@@ -6,16 +6,16 @@ mod clients;
 mod stages;
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
-use crate::certificates::{
+use crate::error::PlanError;
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
+use crate::plan::steps::ReversibleActions;
+use crate::plan::{Plan, Step, Warning};
+use crate::planner::Planner;
+use crate::shared::certificates::{
     MANAGED_CA_PATH, MANAGED_CERTIFICATE_PATH, MANAGED_KEY_PATH, TlsSide, credentials_id, managed_tls_file_actions,
 };
-use crate::config::MemberConfig;
-use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
-use crate::error::PlanError;
-use crate::membership::{self, ClusterMember};
-use crate::plan::{Plan, Step, Warning};
-use crate::steps::ReversibleActions;
+use crate::shared::membership::{self, ClusterMember};
 use quorate_domain::clusters::{ClusterMemberRecord, Scheme};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
@@ -286,7 +286,7 @@ fn rewrite_config(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::tls::sample::{failure_text, keys, plain, survey_with_tls};
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     fn plan_for(survey: &TlsSurvey) -> Plan {
         build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })

@@ -3,16 +3,19 @@
 //! Only the removed member's installation is changed. An etcd that may belong to another cluster, or has rejoined this
 //! one, is left for the user to decide.
 
-use crate::config::settings;
-use crate::config::{ConfigFile, MemberConfig};
-use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, Condition, Effect, FencedData, HostCleanup, LaneLocation, SnapshotWork};
 use crate::error::{CallError, PlanError};
+use crate::inspection;
+use crate::plan::config::settings;
+use crate::plan::config::{ConfigFile, MemberConfig};
+use crate::plan::effect::{
+    Action, ClusterTarget, Condition, Effect, FencedData, HostCleanup, LaneLocation, SnapshotWork,
+};
+use crate::plan::retire::Retirement;
+use crate::plan::service;
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step};
-use crate::provision::login;
-use crate::retire::Retirement;
-use crate::steps::ReversibleActions;
-use crate::{inspection, service};
+use crate::planner::Planner;
+use crate::shared::provision::login;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;

@@ -1,11 +1,11 @@
 //! Imports the keys of a stored file, after backing up the existing values to an encrypted file.
 
-use crate::bulk::{self, ImportForecast, RecordOrigin};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
 use crate::error::{CallError, PlanError};
-use crate::membership::load_record;
+use crate::plan::effect::{ClusterTarget, KeyFileRef, KeysCall};
 use crate::plan::{Plan, Step};
+use crate::planner::Planner;
+use crate::shared::bulk::{self, ImportForecast, RecordOrigin};
+use crate::shared::membership::load_record;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ImportKeysParams, ImportMode};
@@ -109,7 +109,7 @@ pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, Cal
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use quorate_domain::KeyFileId;
     use quorate_domain::keys::Key;
 

@@ -3,12 +3,12 @@
 //! A running etcd or an existing `member/` directory fails a check and is never changed. A rollback restores the state
 //! that the survey found.
 
-use crate::certificates;
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, Effect, MemberTarget};
 use crate::error::PlanError;
+use crate::plan::effect::{ClusterTarget, Effect, MemberTarget};
 use crate::plan::{Plan, Warning};
-use crate::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
+use crate::planner::Planner;
+use crate::shared::certificates;
+use crate::shared::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::etcd::version::{IssueSeverity, Version};
@@ -204,8 +204,8 @@ pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::config::MemberConfig;
-    use crate::effect::Effect;
+    use crate::plan::config::MemberConfig;
+    use crate::plan::effect::Effect;
     use quorate_domain::HostId;
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
@@ -306,7 +306,7 @@ pub(crate) mod tests {
                 last.contains(r#""rm","-f","/var/lib/quorate-host/releases/etcd-v3.5.16-linux-amd64.tar.gz""#),
                 "{last}"
             );
-            assert!(lane.actions.iter().all(crate::durability::changes_host), "{lane:?}");
+            assert!(lane.actions.iter().all(crate::plan::durability::changes_host), "{lane:?}");
         }
     }
 
@@ -336,7 +336,7 @@ pub(crate) mod tests {
     #[test]
     fn install_runbook_is_valid_shell() {
         for plan in [sample_plan(), packaged_plan(), plan_from(Scheme::Https, BinarySource::Download, None)] {
-            let script = crate::runbook::render(&plan);
+            let script = crate::engine::runbook::render(&plan);
             let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
             assert!(check.success(), "{script}");
         }

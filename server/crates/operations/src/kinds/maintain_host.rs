@@ -1,17 +1,13 @@
 //! Locks a host for the user's own patching. The operation's claims are the lock, and its confirmation releases it.
 
-use crate::context::Planner;
-use crate::effect::{Action, Effect, HostState};
-use crate::error::{OperationError, PlanError};
-use crate::executor::{Executor, LaneWork, StepContext};
-use crate::host_maintenance::Survey;
+use crate::error::PlanError;
 use crate::plan::Plan;
-use futures::FutureExt;
-use quorate_domain::OperationId;
+use crate::plan::effect::HostState;
+use crate::planner::Planner;
+use crate::shared::host_maintenance::Survey;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::MaintainHostParams;
 use quorate_domain::operations::plan::Confirmation;
-use std::sync::Arc;
 
 pub(super) async fn plan(planner: &Planner, params: MaintainHostParams) -> Result<Plan, PlanError> {
     let hosts = [params.host.clone()];
@@ -36,21 +32,4 @@ pub(crate) fn build_plan(survey: &Survey, params: &MaintainHostParams) -> Result
     plan.steps = vec![survey.prepare_step(host), end.with_confirmation(confirmation)];
     plan.steps.extend(survey.compare_step(host));
     Ok(plan)
-}
-
-/// Runs only the records and leadership transfers of `plan`. Under a lock, a member can change or be elected again.
-pub async fn prepare_again(planner: &Planner, lock: OperationId, plan: &Plan) -> Result<(), OperationError> {
-    let repeated =
-        plan.effects().filter(|effect| matches!(effect, Effect::RecordBaseline { .. } | Effect::Member { .. }));
-    let actions: Vec<Action> = repeated.cloned().map(Action::from).collect();
-
-    let task = StepContext {
-        operation: lock,
-        cluster: plan.cluster.clone(),
-        step: 0,
-        output: Arc::new(|_, _, _| {}),
-        cancelled: Arc::new(|| std::future::ready(false).boxed()),
-    };
-    let work = LaneWork { unless: None, actions: &actions, actions_to_undo: &[] };
-    planner.run(&task, &plan.steps[0].lanes[0].location, work).await
 }

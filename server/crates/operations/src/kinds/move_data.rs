@@ -9,17 +9,17 @@ mod access;
 mod full_disk;
 mod transfer;
 
-use crate::config::MemberConfig;
-use crate::config::settings;
-use crate::context::Planner;
-use crate::effect::{Action, ClusterUpdate, Condition, Effect, LaneLocation, Run, StartChange};
 use crate::error::{CallError, PlanError};
-use crate::firewall::rename_ledger;
 use crate::inspection::Directories;
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::config::MemberConfig;
+use crate::plan::config::settings;
+use crate::plan::effect::{Action, ClusterUpdate, Condition, Effect, LaneLocation, Run, StartChange};
+use crate::plan::service::STOP_TIMEOUT_SECONDS;
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Fallback, Lane, Plan, Step};
-use crate::service::STOP_TIMEOUT_SECONDS;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::firewall::rename_ledger;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::OperationKind;
@@ -249,7 +249,7 @@ impl<'a> Move<'a> {
 
     fn hold_and_stop(&self) -> Vec<Action> {
         let service = self.member.service();
-        let ports = self.member.record.as_ref().map_or([0; 2], crate::restoring::ports);
+        let ports = self.member.record.as_ref().map_or([0; 2], crate::shared::restoring::ports);
         let condition = service.is_stopped(&self.old.data, ports);
         let stopped = Effect::Guard { condition, otherwise: "etcd is still running. Stop it, then retry".into() };
         // The job of an earlier attempt has etcd's files open, and has passed this guard.
@@ -339,7 +339,7 @@ impl<'a> Move<'a> {
 pub(crate) mod tests {
     use super::transfer::Disk;
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     fn plan_for(data_dir: &str, free: u64) -> Plan {
         plan_on("xfs", false, data_dir, free)

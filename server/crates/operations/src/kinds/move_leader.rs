@@ -1,10 +1,10 @@
 //! Transfers leadership to another voter. Rollback transfers it back.
 
-use crate::context::Planner;
-use crate::effect::MemberCall;
 use crate::error::PlanError;
-use crate::membership::{self, PlanningContext};
 use crate::plan::Plan;
+use crate::plan::effect::MemberCall;
+use crate::planner::Planner;
+use crate::shared::membership::{self, PlanningContext};
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::MemberParams;
@@ -55,7 +55,7 @@ fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Pla
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use quorate_domain::MemberId;
     use quorate_domain::operations::plan::Verdict;
 

@@ -1,14 +1,14 @@
 //! Moves members to other hosts: joins some new members, waits for the user, joins the rest and removes the old ones.
 
 use super::remove_member;
-use crate::context::Planner;
-use crate::effect::{Condition, Effect, MemberCall, MemberRef};
 use crate::error::PlanError;
-use crate::membership::join::{self, JoinPlan, JoinRequest};
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::effect::{Condition, Effect, MemberCall, MemberRef};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning, final_members};
-use crate::provision::login;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::membership::join::{self, JoinPlan, JoinRequest};
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
+use crate::shared::provision::login;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_domain::hosts::HostSummary;
@@ -224,8 +224,8 @@ impl Planner {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::join::tests::join_plan;
-    use crate::membership::sample;
+    use crate::shared::membership::join::tests::join_plan;
+    use crate::shared::membership::sample;
     use serde_json::json;
 
     fn plan_for(leaving: &[u64], hosts: &[u8]) -> Result<Plan, PlanError> {

@@ -1,10 +1,10 @@
 //! Promotes a learner once it has nearly caught up with the leader.
 
-use crate::context::Planner;
-use crate::effect::MemberCall;
 use crate::error::PlanError;
-use crate::membership::{self, PlanningContext};
+use crate::plan::effect::MemberCall;
 use crate::plan::{Plan, Warning};
+use crate::planner::Planner;
+use crate::shared::membership::{self, PlanningContext};
 use quorate_domain::clusters::quorum::{MembershipChange, Tolerance};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::MemberParams;
@@ -40,7 +40,7 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
         membership::member_call_step("promote", &title, &target, MemberCall::Promote(member_ref.clone()), None);
     plan.steps = vec![
         membership::catch_up_step(&target, &member_ref),
-        crate::space::shrink_after(promote, context, &target, &member_ref.name),
+        crate::shared::space::shrink_after(promote, context, &target, &member_ref.name),
         membership::verify_step(&target, &context.down_member_names(), &learners, "promote-member"),
     ];
     plan.point_of_no_return = Some(1);
@@ -50,7 +50,7 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use quorate_domain::MemberId;
     use quorate_domain::clusters::MemberRole;
     use quorate_domain::operations::plan::Verdict;

@@ -7,22 +7,22 @@
 //!
 //! The restore steps are shared with `restore_in_place`.
 
-use crate::context::Planner;
-use crate::effect::{AuthChange, ClusterTarget, HostCleanup, MemberTarget, SnapshotRef};
 use crate::error::PlanError;
-use crate::membership;
 use crate::plan::Plan;
-use crate::provision::login;
-use crate::rescue::RecoveryEtcd;
-use crate::restoring::inspect::{HostInspection, MemberHost};
-use crate::restoring::settings::open_and_loopback_only_configs;
-use crate::restoring::source::Search;
-use crate::restoring::{
+use crate::plan::effect::{AuthChange, ClusterTarget, HostCleanup, MemberTarget, SnapshotRef};
+use crate::plan::rescue::RecoveryEtcd;
+use crate::plan::service::{PriorState, STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS};
+use crate::plan::steps::binaries::Release;
+use crate::plan::steps::restore::processing_timeout_seconds;
+use crate::planner::Planner;
+use crate::shared::membership;
+use crate::shared::provision::login;
+use crate::shared::restoring::inspect::{HostInspection, MemberHost};
+use crate::shared::restoring::settings::open_and_loopback_only_configs;
+use crate::shared::restoring::source::Search;
+use crate::shared::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config_check,
 };
-use crate::service::{PriorState, STOP_TIMEOUT_WITHOUT_QUORUM_SECONDS};
-use crate::steps::binaries::Release;
-use crate::steps::restore::processing_timeout_seconds;
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
 use quorate_domain::backups::good_data::GoodSource;

@@ -1,11 +1,11 @@
 //! Reboots hosts one at a time. The leader's host follows the others, and the host of a Patroni primary comes last.
 
-use crate::context::Planner;
-use crate::effect::{Action, Condition, HostState, Run};
 use crate::error::PlanError;
-use crate::host_maintenance::{Survey, SurveyedHost};
-use crate::membership;
+use crate::plan::effect::{Action, Condition, HostState, Run};
 use crate::plan::{Plan, Step};
+use crate::planner::Planner;
+use crate::shared::host_maintenance::{Survey, SurveyedHost};
+use crate::shared::membership;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootHostsParams;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};

@@ -1,13 +1,13 @@
 //! Resolves a NOSPACE alarm: defragments every member, checks the headroom, disarms the alarm and verifies a write.
 //! It compacts first only if the members' sizes in use show that defragmentation is not enough.
 
-use crate::context::Planner;
-use crate::effect::{Effect, SnapshotWork, SpaceCall};
 use crate::error::PlanError;
-use crate::membership::{self, PlanningContext};
+use crate::plan::effect::{Effect, SnapshotWork, SpaceCall};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::space::{self, FreeDiskSpace};
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::membership::{self, PlanningContext};
+use crate::shared::space::{self, FreeDiskSpace};
 use futures::future::join_all;
 use quorate_domain::clusters::NOSPACE;
 use quorate_domain::clusters::space::{ReclaimSpaceParams, is_defragmentation_enough};
@@ -140,7 +140,7 @@ pub fn back_up_before_compaction(plan: &mut Plan, member: &str, revision: JsonU6
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::space::sample;
+    use crate::shared::space::sample;
 
     /// The members have 100 MiB in use.
     fn plan_for(size: u8, down: &[u8], quota_mib: u64, free_mib: u64) -> Plan {

@@ -1,15 +1,15 @@
 //! Removes a member: transfers leadership, removes it from etcd, stops it, moves its data aside and updates the other
 //! members' configuration. The member is stopped only after etcd has accepted the removal.
 
-use crate::config::settings::wal_dir;
-use crate::context::Planner;
-use crate::effect::{Action, ClusterUpdate, Effect, HostCleanup, MemberCall};
 use crate::error::PlanError;
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::config::settings::wal_dir;
+use crate::plan::effect::{Action, ClusterUpdate, Effect, HostCleanup, MemberCall};
+use crate::plan::retire::Retirement;
+use crate::plan::shell::command_line;
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::retire::Retirement;
-use crate::shell::command_line;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::quorum::{MembershipChange, Roster, Tolerance};
@@ -222,7 +222,7 @@ fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[St
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     fn plan_for(context: &PlanningContext, id: u64) -> Plan {
         let params = RemoveMemberParams {

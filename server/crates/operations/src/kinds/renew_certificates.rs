@@ -5,14 +5,14 @@
 //! the others only after a new client and its peers have accepted it.
 
 use super::tls::{Node, TlsSurvey, new_client_check, peer_check, replace_key_pair, write_and_verify_lane};
-use crate::certificates::{self, KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile, credentials_id};
-use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
-use crate::effect::{ClusterTarget, Issuer, PkiWork};
 use crate::error::PlanError;
-use crate::membership;
+use crate::plan::effect::{ClusterTarget, Issuer, PkiWork};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::certificates::{self, KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile, credentials_id};
+use crate::shared::membership;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
@@ -421,11 +421,11 @@ pub(crate) mod tests {
         let mut survey = survey_with_tls();
         let yaml =
             "cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n";
-        survey.nodes[0].config = crate::config::MemberConfig::from_yaml(yaml);
+        survey.nodes[0].config = crate::plan::config::MemberConfig::from_yaml(yaml);
         survey.nodes[0].member.peer_url = "https://10.77.0.11:2380".into();
         let plan = plan_for(&survey, false);
         let keys = plan.effects().filter_map(|effect| match effect {
-            crate::effect::Effect::Pki(PkiWork::WriteCertificate { rsa, keep_mode: true, .. }) => Some(*rsa),
+            crate::plan::effect::Effect::Pki(PkiWork::WriteCertificate { rsa, keep_mode: true, .. }) => Some(*rsa),
             _ => None,
         });
         assert_eq!(keys.collect::<Vec<_>>(), [true, false, false]);

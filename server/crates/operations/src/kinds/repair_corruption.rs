@@ -3,19 +3,19 @@
 //! A member is removed and added again on the same host. Restarting it with its old ID and an empty WAL would lose its
 //! Raft votes.
 
-use crate::config::settings::{data_dir, wal_dir};
-use crate::config::{MemberConfig, SettingChange};
-use crate::consistency::CHOOSE_SOURCE;
-use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SnapshotWork, SpaceCall};
 use crate::error::PlanError;
-use crate::membership::first_wal::FirstWal;
-use crate::membership::{self, ClusterMember, PlanningContext, alarms};
+use crate::plan::config::settings::{data_dir, wal_dir};
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::plan::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SnapshotWork, SpaceCall};
+use crate::plan::retire::Retirement;
+use crate::plan::retire::create_data_dir;
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, StepRole};
-use crate::retire::Retirement;
-use crate::retire::create_data_dir;
-use crate::space::{self, FreeDiskSpace};
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::consistency::CHOOSE_SOURCE;
+use crate::shared::membership::first_wal::FirstWal;
+use crate::shared::membership::{self, ClusterMember, PlanningContext, alarms};
+use crate::shared::space::{self, FreeDiskSpace};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::consistency::{ConsistencyReport, ConsistencyVerdict};
 use quorate_domain::clusters::space::RepairCorruptionParams;
@@ -288,7 +288,7 @@ fn add_rebuild_steps(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::space::sample;
+    use crate::shared::space::sample;
     use quorate_domain::clusters::consistency::MemberHash;
     use quorate_domain::json_u64::JsonU64;
 

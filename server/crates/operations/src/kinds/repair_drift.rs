@@ -4,17 +4,17 @@
 mod causes;
 
 use super::start_members;
-use crate::context::Planner;
+use crate::diagnosis::drift::DriftInspection;
 use crate::diagnosis::{InspectedMember, Symptoms};
-use crate::drift::DriftInspection;
-use crate::effect::{LaneLocation, Run};
 use crate::error::PlanError;
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::effect::{LaneLocation, Run};
+use crate::plan::service::{self, systemd};
+use crate::plan::steps::files::{self, Ownership};
+use crate::plan::steps::{ReversibleActions, start_marker};
 use crate::plan::{Lane, Plan, Step};
-use crate::provision::login;
-use crate::service::{self, systemd};
-use crate::steps::files::{self, Ownership};
-use crate::steps::{ReversibleActions, start_marker};
+use crate::planner::Planner;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
+use crate::shared::provision::login;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RepairParams;
@@ -248,9 +248,9 @@ fn lane(inspection: &DriftInspection, member: &ClusterMember, token: &str) -> Re
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::config::MemberConfig;
     use crate::inspection::installation::Installation;
-    use crate::membership::sample;
+    use crate::plan::config::MemberConfig;
+    use crate::shared::membership::sample;
     use quorate_domain::clusters::config::ObservedFile;
 
     fn inspection(edit: impl Fn(&str) -> String) -> DriftInspection {
@@ -308,9 +308,10 @@ pub(crate) mod tests {
         let report = inspection.member(2);
         assert_eq!(report.drift.iter().map(|d| d.subject.as_str()).collect::<Vec<_>>(), ["quota-backend-bytes"]);
         assert_eq!(report.files[0].path, "/etc/default/etcd");
-        for json in
-            [serde_json::to_string(&report), serde_json::to_string(&crate::render::plan_view(&plan_for(&inspection)))]
-        {
+        for json in [
+            serde_json::to_string(&report),
+            serde_json::to_string(&crate::engine::render::plan_view(&plan_for(&inspection))),
+        ] {
             let json = json.expect("JSON");
             assert!(json.contains("ETCD_QUOTA_BACKEND_BYTES=2147483648") && !json.contains("hunter2"), "{json}");
         }
@@ -356,7 +357,7 @@ pub(crate) mod tests {
         let (kind, records) = (OperationKind::RepairDrift, &inspection.context.record.members);
         assert!(crate::plan::restarts_members(kind, &plan, records));
         assert!(!crate::plan::restarts_members(kind, &sample_plan(), records));
-        let outage = crate::patroni::max_write_outage(kind, &Plan { confirm: Some("demo".into()), ..plan });
+        let outage = crate::shared::patroni::max_write_outage(kind, &Plan { confirm: Some("demo".into()), ..plan });
         assert!(matches!(outage, quorate_rules::clusters::patroni::WriteOutage::Seconds(10)));
     }
 

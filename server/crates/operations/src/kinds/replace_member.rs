@@ -4,13 +4,13 @@
 //! counts toward quorum (etcd FAQ, "Should I add a member before removing an unhealthy member?").
 
 use super::remove_member;
-use crate::context::Planner;
-use crate::effect::{Condition, Effect, MemberCall};
 use crate::error::PlanError;
-use crate::membership::join::{self, JoinPlan, JoinRequest};
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::effect::{Condition, Effect, MemberCall};
 use crate::plan::{Plan, Warning};
-use crate::provision::login;
+use crate::planner::Planner;
+use crate::shared::membership::join::{self, JoinPlan, JoinRequest};
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
+use crate::shared::provision::login;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::MembershipChange;
@@ -195,8 +195,8 @@ fn quorum_checks(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<C
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::join::tests::join_plan;
-    use crate::membership::sample;
+    use crate::shared::membership::join::tests::join_plan;
+    use crate::shared::membership::sample;
     use quorate_domain::operations::install::{BinarySource, InstallMember};
 
     fn plan_for(context: &PlanningContext, dead: usize, replacement: u8) -> Plan {

@@ -3,19 +3,19 @@
 //! This is an outage that the user must confirm. The old data is moved aside, and a rollback restores it until the user
 //! opens the cluster to clients.
 
-use crate::context::Planner;
-use crate::effect::{AuthChange, ClusterTarget};
 use crate::error::PlanError;
-use crate::membership;
+use crate::plan::effect::{AuthChange, ClusterTarget};
+use crate::plan::service::STOP_TIMEOUT_SECONDS;
 use crate::plan::{Plan, Warning};
-use crate::provision::login;
-use crate::restoring::inspect::{self, LiveStatus, MemberHost};
-use crate::restoring::source::{self, Search};
-use crate::restoring::{
+use crate::planner::Planner;
+use crate::shared::membership;
+use crate::shared::provision::login;
+use crate::shared::restoring::inspect::{self, LiveStatus, MemberHost};
+use crate::shared::restoring::source::{self, Search};
+use crate::shared::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, RestoredAuth, member_list_check, settings,
     smallest_quota, unregistered_host_check, unusable_config_check,
 };
-use crate::service::STOP_TIMEOUT_SECONDS;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::restored_auth::AuthChoice;

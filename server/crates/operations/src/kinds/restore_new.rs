@@ -4,17 +4,17 @@
 mod ca;
 
 use super::install_cluster::{self, InstallInspection};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
 use crate::error::PlanError;
+use crate::plan::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
+use crate::plan::steps::binaries::Release;
+use crate::plan::steps::restore::RestoreSpec;
+use crate::plan::steps::staging::StagingDir;
+use crate::plan::steps::{ReversibleActions, accounts, binaries};
 use crate::plan::{Lane, Plan, Step, StepRole};
-use crate::provision::{Provision, ProvisionHost, SurveyedHost, login, same_machine_checks};
-use crate::restoring::source::Search;
-use crate::restoring::{self, InheritedAlarms, RestoredAuth, content_guard, etcdutl};
-use crate::steps::binaries::Release;
-use crate::steps::restore::RestoreSpec;
-use crate::steps::staging::StagingDir;
-use crate::steps::{ReversibleActions, accounts, binaries};
+use crate::planner::Planner;
+use crate::shared::provision::{Provision, ProvisionHost, SurveyedHost, login, same_machine_checks};
+use crate::shared::restoring::source::Search;
+use crate::shared::restoring::{self, InheritedAlarms, RestoredAuth, content_guard, etcdutl};
 use ca::InheritedCa;
 use futures::future::join_all;
 use quorate_domain::backups::snapshots::Snapshot;
@@ -349,7 +349,7 @@ fn steps(
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use crate::provision::{ResolvedRelease, Survey};
+    use crate::shared::provision::{ResolvedRelease, Survey};
     use quorate_domain::clusters::Scheme;
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::operations::install::InstallMember;
@@ -460,7 +460,7 @@ pub(crate) mod tests {
 
     #[test]
     fn rejects_the_token_or_peer_urls_of_an_existing_cluster() {
-        let mut other = crate::membership::sample::context(3, &[]).record;
+        let mut other = crate::shared::membership::sample::context(3, &[]).record;
         assert!(!plan_with(std::slice::from_ref(&other)).can_start(), "the same peer URLs");
         other.members.clear();
         assert!(plan_with(std::slice::from_ref(&other)).can_start());
@@ -471,7 +471,7 @@ pub(crate) mod tests {
     #[test]
     fn purpose_has_no_default_while_the_snapshots_cluster_is_registered() {
         let mut params: RestoreNewParams = serde_json::from_value(sample_plan().params).expect("parameters");
-        let registered = [crate::membership::sample::context(3, &[]).record];
+        let registered = [crate::shared::membership::sample::context(3, &[]).record];
         let own = Snapshot { cluster: Some(registered[0].id.clone()), ..restoring::tests::sample() };
         let uploaded = Snapshot { cluster: None, roles_of: own.cluster.clone(), ..own.clone() };
 
@@ -496,7 +496,7 @@ pub(crate) mod tests {
 
     #[test]
     fn runbook_is_valid_shell() {
-        let script = crate::runbook::render(&sample_plan());
+        let script = crate::engine::runbook::render(&sample_plan());
         let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
         assert!(check.success(), "{script}");
     }

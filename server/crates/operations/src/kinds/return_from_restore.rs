@@ -1,19 +1,23 @@
 //! Reverts an in-place restore after the cluster was opened to clients. The data that the restore moved aside is moved
 //! back, and the current data is moved aside in turn. Settings that changed since the restore stay.
 
-use crate::config::MemberConfig;
-use crate::context::Planner;
-use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation, RestoredData, SnapshotWork};
 use crate::error::PlanError;
-use crate::membership;
+use crate::inspection::survivor;
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{
+    Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation, RestoredData, SnapshotWork,
+};
+use crate::plan::service::{self, Service};
+use crate::plan::steps::restore::{self, RestoreSpec};
+use crate::plan::steps::{ReversibleActions, current_and_legacy_paths, restored_revision_path};
 use crate::plan::{Lane, Plan, Step, StepRole, Warning};
-use crate::provision::login;
-use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
-use crate::restoring::{RestoredAuth, member_list_check, ports, unregistered_host_check, unusable_config_check};
-use crate::service::{self, Service};
-use crate::steps::restore::{self, RestoreSpec};
-use crate::steps::{ReversibleActions, current_and_legacy_paths, restored_revision_path};
-use crate::survivor;
+use crate::planner::Planner;
+use crate::shared::membership;
+use crate::shared::provision::login;
+use crate::shared::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
+use crate::shared::restoring::{
+    RestoredAuth, member_list_check, ports, unregistered_host_check, unusable_config_check,
+};
 use futures::future::join_all;
 use quorate_bolt::MajorMinor;
 use quorate_domain::clusters::ClusterRecord;
@@ -366,7 +370,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::host;
     use crate::kinds::restore_in_place::tests::{CONF, inspection};
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use quorate_domain::json_u64::JsonU64;
 
     fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut Vec<PreRestoreState>)) -> Plan {

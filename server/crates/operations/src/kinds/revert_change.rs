@@ -10,17 +10,17 @@ mod quorum;
 pub(crate) mod tests;
 
 use super::start_members;
-use crate::config::MemberConfig;
-use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
-use crate::effect::{Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, StartChange};
 use crate::error::{CallError, PlanError};
 use crate::inspection::Directories;
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, StartChange};
+use crate::plan::service::{self, STOP_TIMEOUT_SECONDS};
+use crate::plan::steps::{ReversibleActions, start_marker, start_marker_path};
 use crate::plan::{Lane, Plan, Step};
-use crate::provision::login;
-use crate::service::{self, STOP_TIMEOUT_SECONDS};
-use crate::steps::{ReversibleActions, start_marker, start_marker_path};
+use crate::planner::Planner;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
+use crate::shared::provision::login;
 use decision::{Decision, Inputs};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::CauseKind;
@@ -230,7 +230,7 @@ fn add_first_steps(
             Restart::Together => {
                 // A crash loop could otherwise start etcd with only some of the files.
                 let (service, directories) = (service::of(&record.layout), Directories::of(&revert.config));
-                let is_stopped = service.is_stopped(&directories.data, crate::restoring::ports(record));
+                let is_stopped = service.is_stopped(&directories.data, crate::shared::restoring::ports(record));
                 prepare = vec![host::data_guard(&directories), service.stop(STOP_TIMEOUT_SECONDS).unless(is_stopped)];
                 inspection.config = Ok(revert.config.clone());
                 started.push(name);

@@ -1,10 +1,10 @@
 //! Restarts members one at a time, each only if the other members keep quorum. The leader restarts last, after a
 //! leadership transfer. With one or two voters a restart stops writes, so the user must confirm the outage.
 
-use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::{self, PlanningContext};
 use crate::plan::Plan;
+use crate::planner::Planner;
+use crate::shared::membership::{self, PlanningContext};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RestartParams;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
@@ -51,7 +51,7 @@ fn build_plan(context: &PlanningContext, params: &RestartParams) -> Result<Plan,
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     pub(crate) fn sample_plan() -> Plan {
         let context = sample::context(3, &[]);

@@ -3,13 +3,13 @@
 //! members get new certificates and stop trusting the old CA.
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_key_pair, write_and_verify_lane};
-use crate::certificates::{TlsSide, TrustedCaFile, credentials_id};
-use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, Issuer, PkiWork};
 use crate::error::PlanError;
-use crate::membership;
+use crate::plan::effect::{Action, ClusterTarget, Issuer, PkiWork};
+use crate::plan::steps::{ReversibleActions, files};
 use crate::plan::{Lane, Plan, Step, StepRole, Warning};
-use crate::steps::{ReversibleActions, files};
+use crate::planner::Planner;
+use crate::shared::certificates::{TlsSide, TrustedCaFile, credentials_id};
+use crate::shared::membership;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::CA_WITHOUT_OVERLAP;
 use quorate_domain::operations::plan::{Check, CheckKind, Confirmation, Verdict};

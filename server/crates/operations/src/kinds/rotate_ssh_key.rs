@@ -4,12 +4,12 @@
 //! tested, and stays stored while any host needs it. No host is locked, because only one line of `authorized_keys`
 //! changes.
 
-use crate::context::Planner;
-use crate::effect::{Effect, LaneLocation, SshKeySlot, SshKeyWork};
 use crate::error::{OperationError, PlanError};
+use crate::plan::effect::{Effect, LaneLocation, SshKeySlot, SshKeyWork};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step};
-use crate::provision::login;
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::provision::login;
 use futures::{StreamExt, stream};
 use quorate_domain::SshKeyId;
 use quorate_domain::hosts::ssh_key::RotateSshKeyParams;

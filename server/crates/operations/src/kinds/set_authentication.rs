@@ -3,14 +3,14 @@
 
 mod clients;
 
-use crate::certificates::credentials_id;
-use crate::context::Planner;
-use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
 use crate::error::{CallError, PlanError};
-use crate::membership::{self, PlanningContext};
-use crate::observe::Observation;
+use crate::plan::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::planner::observe::Observation;
+use crate::shared::certificates::credentials_id;
+use crate::shared::membership::{self, PlanningContext};
 use clients::DetectedClients;
 use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT};
 use quorate_domain::etcd::restored_auth::AuthState;
@@ -201,7 +201,7 @@ fn call(cluster: &ClusterTarget, call: AuthCall) -> Action {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     fn plan_for(enabled: bool, facts: Result<AuthFacts, CallError>) -> Plan {
         let context = sample::context(3, &[]);
@@ -259,7 +259,7 @@ pub(crate) mod tests {
         let nodes = vec![PatroniNode { name: "pg1".into(), version: "4.1.5".parse().ok(), ..PatroniNode::default() }];
         let mut facts = AuthFacts::default();
         facts.auth.users.push(EtcdUser { name: "patroni".into(), roles: vec![ROOT.into()] });
-        facts.clients.patroni.push(PatroniCluster { scope: crate::patroni::sample_scope(), nodes });
+        facts.clients.patroni.push(PatroniCluster { scope: crate::shared::patroni::sample_scope(), nodes });
         let (cluster, token) = (context.record.id.clone(), "t-1".into());
         let params = AuthenticationParams { cluster, enabled: true, ignore_client_checks: false, token };
 

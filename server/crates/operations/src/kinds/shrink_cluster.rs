@@ -2,10 +2,10 @@
 //! leave first and the leader leaves last.
 
 use super::remove_member;
-use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::Plan;
+use crate::planner::Planner;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::ShrinkParams;
 use quorate_domain::plural::pluralize;
@@ -66,7 +66,7 @@ fn members_to_remove<'s>(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     fn plan_for(context: &PlanningContext, voters: u32) -> Result<Plan, PlanError> {
         let mut params = ShrinkParams {

@@ -1,13 +1,14 @@
 //! Starts stopped members. It needs only SSH, so it also works without quorum.
 
-use crate::context::Planner;
 use crate::diagnosis::{InspectedMember, Symptoms};
-use crate::effect::{ClusterTarget, Effect, LaneLocation};
 use crate::error::PlanError;
+use crate::plan::effect::{ClusterTarget, Effect, LaneLocation};
+use crate::plan::service;
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, StepRole};
-use crate::provision::login;
-use crate::steps::ReversibleActions;
-use crate::{membership, service};
+use crate::planner::Planner;
+use crate::shared::membership;
+use crate::shared::provision::login;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::quorum;
 use quorate_domain::clusters::verdict::HostMaintenance;

@@ -1,12 +1,12 @@
 //! Reverts the changes of a range of revisions in the live cluster. Keys that changed later are skipped. Deleted keys
 //! can also come from an earlier state, if no backup has the range.
 
-use crate::bulk::{self, MAX_SAMPLE_KEYS, MAX_SCAN_TIME, PROBE_TIMEOUT, REQUEST_TIMEOUT};
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, KeysCall};
 use crate::error::{CallError, PlanError};
-use crate::membership::load_record;
+use crate::plan::effect::{ClusterTarget, KeysCall};
 use crate::plan::{Plan, Warning};
+use crate::planner::Planner;
+use crate::shared::bulk::{self, MAX_SAMPLE_KEYS, MAX_SCAN_TIME, PROBE_TIMEOUT, REQUEST_TIMEOUT};
+use crate::shared::membership::load_record;
 use quorate_domain::backups::continuous::{EarlierState, UndoChangesParams};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::keys::{KUBERNETES_PREFIX, Key};
@@ -247,7 +247,7 @@ fn build_plan(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
     use serde_json::json;
 
     fn plan_with(prefix: &str, actions: &[RevertAction]) -> Plan {

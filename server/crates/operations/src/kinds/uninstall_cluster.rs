@@ -4,19 +4,20 @@
 //! The user must confirm the outage. No data is deleted, and a rollback is possible until the TLS keys are deleted. No
 //! step needs quorum. An etcd that reports that it now belongs to another cluster is left running.
 
-use crate::certificates::MANAGED_KEY_PATH;
-use crate::config::MemberConfig;
-use crate::config::settings::wal_dir;
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run};
 use crate::error::{CallError, PlanError};
+use crate::plan::config::MemberConfig;
+use crate::plan::config::settings::wal_dir;
+use crate::plan::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run};
+use crate::plan::retire::Retirement;
+use crate::plan::service;
+use crate::plan::shell::command_line;
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::provision::login;
-use crate::restoring::load_access;
-use crate::retire::Retirement;
-use crate::shell::command_line;
-use crate::steps::ReversibleActions;
-use crate::{membership, service};
+use crate::planner::Planner;
+use crate::shared::certificates::MANAGED_KEY_PATH;
+use crate::shared::membership;
+use crate::shared::provision::login;
+use crate::shared::restoring::load_access;
 use futures::future::join_all;
 use quorate_domain::backups::continuous::log_expiry_note;
 use quorate_domain::clusters::quorum::quorum;
@@ -269,7 +270,7 @@ fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::host;
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     pub(crate) fn sample_plan() -> Plan {
         plan_for([None, None, None])

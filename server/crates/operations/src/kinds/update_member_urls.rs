@@ -9,13 +9,15 @@ mod preflight_checks;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::config::{MemberConfig, SettingChange};
-use crate::context::Planner;
-use crate::effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTION_BUG, LaneLocation, MemberCall, MemberRef};
 use crate::error::PlanError;
-use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::plan::effect::{
+    Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTION_BUG, LaneLocation, MemberCall, MemberRef,
+};
+use crate::plan::steps::{ReversibleActions, start_marker};
 use crate::plan::{Lane, Plan, Step, Warning};
-use crate::steps::{ReversibleActions, start_marker};
+use crate::planner::Planner;
+use crate::shared::membership::{self, ClusterMember, PlanningContext};
 use preflight_checks::UrlPreflight;
 use quorate_domain::clusters::{ClusterMemberRecord, client_url};
 use quorate_domain::operations::OperationKind;

@@ -7,12 +7,12 @@ mod steps;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::context::Planner;
 use crate::error::PlanError;
 use crate::inspection::Part;
-use crate::membership::{self, PlanningContext};
 use crate::plan::{Plan, Warning};
-use crate::upgrade_clients::{self, V2CleanupPlan};
+use crate::planner::Planner;
+use crate::shared::membership::{self, PlanningContext};
+use crate::shared::upgrade_clients::{self, V2CleanupPlan};
 use nodes::Node;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::OperationKind;

@@ -2,7 +2,7 @@
 //! measurement and no title or message, so that rewording does not invalidate a review.
 
 use super::{Plan, Step};
-use crate::effect::{Condition, Effect};
+use crate::plan::effect::{Condition, Effect};
 use quorate_domain::operations::plan::{Confirmation, Verdict};
 use quorate_domain::redaction::redact_setting;
 use serde_json::json;
@@ -57,10 +57,10 @@ fn clear_wording_and_measurements(step: &mut Step) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::effect::StartChange;
     use crate::kinds::quorum_recovery::tests::sample_plan;
     use crate::plan::StepRole;
-    use crate::steps::files::{self, Ownership};
+    use crate::plan::effect::StartChange;
+    use crate::plan::steps::files::{self, Ownership};
     use quorate_domain::ClusterId;
 
     fn reworded_plan(mut plan: Plan) -> Plan {

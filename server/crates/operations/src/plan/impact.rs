@@ -1,8 +1,8 @@
 //! Derives from a plan's effects which members each step interrupts.
 
 use super::{Lane, Plan, StepRole};
-use crate::effect::{Action, Condition, Effect, LaneLocation, MemberCall, Run, SpaceCall};
-use crate::service::{self, STOP_TIMEOUT_SECONDS};
+use crate::plan::effect::{Action, Condition, Effect, LaneLocation, MemberCall, Run, SpaceCall};
+use crate::plan::service::{self, STOP_TIMEOUT_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::{Disruption, OperationKind};
 use quorate_rules::operations::planned_events::{Phase, StepImpact};
@@ -79,7 +79,7 @@ fn words_after_script(run: &Run) -> &[String] {
 mod tests {
     use super::*;
     use crate::kinds::{remove_member, restore_in_place, rolling_restart};
-    use crate::membership::sample;
+    use crate::shared::membership::sample;
 
     fn impact(plan: &Plan, key: &str, phase: Phase) -> StepImpact {
         let index = plan.steps.iter().position(|step| step.key.starts_with(key)).expect(key);
@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn a_lock_and_a_removal_affect_one_member() {
-        let lock = impact(&crate::host_maintenance::tests::sample_lock_plan(), "return_", Phase::AwaitingConfirmation);
+        let lock =
+            impact(&crate::shared::host_maintenance::tests::sample_lock_plan(), "return_", Phase::AwaitingConfirmation);
         assert_eq!((lock.stopped.len(), lock.loses_quorum), (1, false));
 
         let removal = remove_member::tests::sample_plan();

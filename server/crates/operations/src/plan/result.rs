@@ -1,7 +1,7 @@
 //! What a plan does to the members.
 
 use super::Plan;
-use crate::effect::{ClusterTarget, Condition, Effect};
+use crate::plan::effect::{ClusterTarget, Condition, Effect};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::{Disruption, OperationKind};
 
@@ -27,6 +27,6 @@ pub(crate) fn final_members(plan: &Plan) -> Option<Vec<ClusterMemberRecord>> {
 
 /// Whether `plan` restarts any of `members`. Some kinds do so only in certain cases, so the plan's effects count too.
 pub(crate) fn restarts_members(kind: OperationKind, plan: &Plan, members: &[ClusterMemberRecord]) -> bool {
-    let mut restarts = members.iter().map(|member| crate::service::of(&member.layout).restart().effect);
+    let mut restarts = members.iter().map(|member| crate::plan::service::of(&member.layout).restart().effect);
     kind.disruption() == Disruption::Restarts || restarts.any(|restart| plan.effects().any(|effect| *effect == restart))
 }

@@ -13,11 +13,11 @@ use quorate_domain::{
 };
 use quorate_etcd::{Access, GuardedTxn, MemberClient, Range, RangeEnd};
 use quorate_keys::revert::KeyChanges;
-use quorate_operations::context::{
+use quorate_operations::diagnosis::proven::ProvenSet;
+use quorate_operations::plan::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
+use quorate_operations::planner::{
     ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
 };
-use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
-use quorate_operations::proven::ProvenSet;
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
 use quorate_store::{KeyWriteId, StoreError, StoredKeyFile};
@@ -139,7 +139,7 @@ impl CredentialStore for FakeInventory {
 impl SnapshotStore for FakeInventory {
     async fn save_fenced_database(
         &self,
-        _: &quorate_operations::effect::FencedData,
+        _: &quorate_operations::plan::effect::FencedData,
         _: u64,
         _: &Path,
     ) -> Result<Snapshot, CallError> {

@@ -3,10 +3,11 @@
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::HostId;
 use quorate_domain::operations::plan::OperationClass;
-use quorate_operations::effect::{ClusterTarget, Condition, Effect, LaneLocation};
+use quorate_operations::Plan;
+use quorate_operations::engine::runbook;
+use quorate_operations::plan::effect::{ClusterTarget, Condition, Effect, LaneLocation};
+use quorate_operations::plan::steps::ReversibleActions;
 use quorate_operations::plan::{Lane, Login, Step};
-use quorate_operations::steps::ReversibleActions;
-use quorate_operations::{Plan, runbook};
 use quorate_testkit::lab::logins;
 use quorate_testkit::until::until;
 use std::process::Stdio;

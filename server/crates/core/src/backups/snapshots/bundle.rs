@@ -6,7 +6,7 @@ use futures::future::join_all;
 use quorate_domain::backups::snapshots::MemberFiles;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_operations::CallError;
-use quorate_operations::config::MemberConfig;
+use quorate_operations::plan::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;
 

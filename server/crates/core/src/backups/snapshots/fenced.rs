@@ -6,7 +6,7 @@ use crate::backups::Backups;
 use crate::error::CoreError;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, StoragePurpose};
 use quorate_domain::json_u64::JsonU64;
-use quorate_operations::effect::FencedData;
+use quorate_operations::plan::effect::FencedData;
 use std::fs::File;
 
 #[quorate_macros::boxed_futures]

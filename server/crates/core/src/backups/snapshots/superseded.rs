@@ -10,7 +10,7 @@ use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
-use quorate_operations::effect::RestoredData;
+use quorate_operations::plan::effect::RestoredData;
 use quorate_store::SnapshotFilter;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};

@@ -12,7 +12,7 @@ use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_history::HostEventKind;
 use quorate_domain::{HostId, OperationId, SecretId, SshKeyId, Timestamp};
-use quorate_operations::effect::{SshKeySlot, SshKeyWork};
+use quorate_operations::plan::effect::{SshKeySlot, SshKeyWork};
 use quorate_remote::{ConsoleKey, RemoteError};
 use quorate_store::{NewHostEvent, SshKeyKind, SshKeyRow, Tx};
 use secrecy::SecretString;

@@ -10,7 +10,7 @@ use quorate_domain::monitoring::activity::MemberActivity;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_operations::inspection::service;
-use quorate_operations::service::static_pod::MANIFEST;
+use quorate_operations::plan::service::static_pod::MANIFEST;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use quorate_rules::monitoring::diagnosis::{LIFECYCLE_PATTERN, LogLine, crashes};
 use std::time::Duration;

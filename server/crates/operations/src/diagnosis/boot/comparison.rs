@@ -1,18 +1,18 @@
 //! Records a member before its host goes down, and compares it with that record after the boot.
 
 use super::TIMEOUT;
-use crate::context::Planner;
 use crate::diagnosis::Symptoms;
-use crate::effect::ClusterTarget;
 use crate::error::{CallError, OperationError};
 use crate::inspection::host::{HostInventory, Scope, Subject};
+use crate::plan::effect::ClusterTarget;
+use crate::planner::Planner;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::{ClusterId, OperationId};
 use quorate_rules::monitoring::baseline::{Baseline, BootDifference, Moment};
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    /// Runs [`crate::effect::Effect::RecordBaseline`].
+    /// Runs [`crate::plan::effect::Effect::RecordBaseline`].
     pub(crate) async fn record_before_boot(
         &self,
         operation: &OperationId,
@@ -38,7 +38,7 @@ impl Planner {
         Ok(self.clusters.set_baseline(member, Moment::BeforeBoot, &known.renewed(state)).await?)
     }
 
-    /// Evaluates [`crate::effect::HostState::Unchanged`]. The outer error ends the wait.
+    /// Evaluates [`crate::plan::effect::HostState::Unchanged`]. The outer error ends the wait.
     pub(crate) async fn check_unchanged(
         &self,
         cluster: &ClusterId,

@@ -1,7 +1,7 @@
 //! Finds the active firewall on a member's host, so that a finding can give the command that opens etcd's ports.
 
-use crate::context::Planner;
 use crate::inspection::host::HostInventory;
+use crate::planner::Planner;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::monitoring::diagnosis::{Firewall, FirewallTool};
 use quorate_domain::names::split_url;

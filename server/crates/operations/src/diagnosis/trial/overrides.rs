@@ -3,9 +3,9 @@
 //! etcd runs twice. The first run only validates, so it keeps every setting that writes nothing. The second run serves
 //! as a new single-member cluster.
 
-use crate::config::settings::{STANDARD_OUTPUTS, files_in, is_log_file, log_files};
-use crate::config::{MemberConfig, SettingChange};
-use crate::shell::quote;
+use crate::plan::config::settings::{STANDARD_OUTPUTS, files_in, is_log_file, log_files};
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::plan::shell::quote;
 use quorate_domain::etcd::settings::Settings;
 use quorate_domain::names::split_url;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,10 @@
 //! Cancellation at the end of a step, within a step, and with a crash.
 
 use super::{Fault, Fixture, can_roll_back, fault_injection_plans};
-use crate::effect::{Action, ClusterTarget, Condition, Effect};
+use crate::engine::executor::{Executor, LaneWork, StepContext};
 use crate::error::OperationError;
-use crate::executor::{Executor, LaneWork, StepContext};
 use crate::kinds::promote_member;
+use crate::plan::effect::{Action, ClusterTarget, Condition, Effect};
 use futures::FutureExt;
 use futures::future::ready;
 use quorate_domain::clusters::ConnectionMode;

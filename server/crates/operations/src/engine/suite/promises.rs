@@ -1,9 +1,9 @@
 //! Promises that hold for the plan of every operation kind.
 
 use super::plans;
-use crate::effect::Effect;
+use crate::engine::runbook;
 use crate::plan::Warning;
-use crate::runbook;
+use crate::plan::effect::Effect;
 use quorate_domain::operations::OperationKind as Kind;
 use quorate_domain::operations::plan::Verdict;
 use std::process::Command;

@@ -1,8 +1,8 @@
 //! The facts in the files that every inspection reads.
 
 use super::{Redactor, of_kind};
-use crate::config::{Assignments, ConfigFile, FileRole, MemberConfig};
 use crate::inspection::tls::TlsFiles;
+use crate::plan::config::{Assignments, ConfigFile, FileRole, MemberConfig};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::pki::CertificateInfo;
 use quorate_domain::redaction::redact_file;
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
     use crate::inspection::host::tests::changes_between;
     use crate::inspection::tls::TrustedCaFile;
-    use crate::steps::files::Ownership;
+    use crate::plan::steps::files::Ownership;
     use quorate_domain::Timestamp;
     use quorate_pki::{Authority, inspect, inspect_each};
 

@@ -2,7 +2,7 @@
 
 use super::redactor::{Facts, squeezed};
 use super::{HostInventory, Redactor, configuration, of_kind};
-use crate::config::Directives;
+use crate::plan::config::Directives;
 use quorate_rules::monitoring::changes::{FactKind, Reading, Topic};
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 
 use super::redactor::Facts;
 use super::{HostInventory, Redactor, configuration};
-use crate::config::Directives;
+use crate::plan::config::Directives;
 use quorate_rules::monitoring::changes::{Reading, Topic};
 
 impl HostInventory {

@@ -1,10 +1,10 @@
 //! The command that inspects a member's process, and the files that its next start needs.
 
 use super::TIMEOUT;
-use crate::config::settings::{self, files_in, log_files};
-use crate::config::{FileRole, MemberConfig};
 use crate::inspection::service::ServiceStatus;
-use crate::survivor;
+use crate::inspection::survivor;
+use crate::plan::config::settings::{self, files_in, log_files};
+use crate::plan::config::{FileRole, MemberConfig};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_remote::Command;
 

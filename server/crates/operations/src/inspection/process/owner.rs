@@ -1,6 +1,6 @@
 //! Finds the unit of a process that listens on one of etcd's ports.
 
-use crate::config::MemberConfig;
+use crate::plan::config::MemberConfig;
 use quorate_domain::monitoring::diagnosis::{Listener, ServiceStart};
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host};

@@ -1,10 +1,10 @@
 //! The first connection to a cluster that is being adopted, and the choice between direct access and SSH tunnels.
 
 use super::inspect::{DEADLINE, status_error};
-use crate::context::Planner;
-use crate::discover::Locator;
-use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::CallError;
+use crate::plan::effect::{ClusterTarget, MemberTarget};
+use crate::planner::Planner;
+use crate::planner::discover::Locator;
 use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::{ConnectionMode, Scheme, client_url, is_local_url};

@@ -1,14 +1,14 @@
 //! Chooses the TLS files that adoption imports from the selected host. Planning connects with them, but stores nothing.
 
 use super::seed::SeedMember;
-use crate::certificates::{credentials_id, is_credentials_id_in_use, read_ca, read_certificates};
-use crate::config::MemberConfig;
-use crate::context::{CredentialStore, Planner};
-use crate::discover::{EtcdServer, Locator};
-use crate::effect::{CredentialFiles, LaneLocation, PkiWork};
 use crate::error::{CallError, PlanError};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{CredentialFiles, LaneLocation, PkiWork};
+use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Step};
-use crate::steps::ReversibleActions;
+use crate::planner::discover::{EtcdServer, Locator};
+use crate::planner::{CredentialStore, Planner};
+use crate::shared::certificates::{credentials_id, is_credentials_id_in_use, read_ca, read_certificates};
 use async_trait::async_trait;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::hosts::HostSummary;

@@ -4,11 +4,11 @@
 use super::credentials::{self, TlsImports};
 use super::seed::{self, SeedMember};
 use super::{connect, offline, routes};
-use crate::context::Planner;
-use crate::discover::{self, EtcdServer, Locator, MemberLocation};
-use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
-use crate::observe::advertised_target;
+use crate::plan::effect::{ClusterTarget, MemberTarget};
+use crate::planner::Planner;
+use crate::planner::discover::{self, EtcdServer, Locator, MemberLocation};
+use crate::planner::observe::advertised_target;
 use futures::future::join_all;
 use quorate_domain::clusters::{
     ClientRoute, ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme, client_url, is_local_url,

@@ -1,10 +1,10 @@
 //! Reads a cluster's members and version from one host, for when its etcd does not respond.
 
 use super::seed::SeedMember;
-use crate::context::Planner;
-use crate::discover::Locator;
 use crate::error::CallError;
-use crate::survivor;
+use crate::inspection::survivor;
+use crate::planner::Planner;
+use crate::planner::discover::Locator;
 use quorate_domain::names::{split_url, url_host};
 use quorate_etcd::{ListedMember, bootstrap_member_id};
 use quorate_remote::Command;

@@ -1,8 +1,8 @@
 //! Finds the etcd on the host that the user selected, whether it runs or not.
 
-use crate::context::Planner;
-use crate::discover::{self, EtcdServer, Locator};
 use crate::error::CallError;
+use crate::planner::Planner;
+use crate::planner::discover::{self, EtcdServer, Locator};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Scheme, client_url};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
@@ -97,7 +97,7 @@ fn publishes(server: &EtcdServer, url: &str) -> bool {
 
 /// Prefers the container that publishes one of `urls` on a registered host. Its own URLs need not identify that host.
 pub(super) async fn prefer_publisher(hosts: &[HostSummary], locator: &mut Locator<'_>, urls: &[String]) {
-    let Some(host) = crate::membership::host_of(hosts, urls) else { return };
+    let Some(host) = crate::shared::membership::host_of(hosts, urls) else { return };
     let servers = locator.servers_running_on(host).await.unwrap_or_default();
     if let Some(server) = servers.iter().find(|server| urls.iter().any(|url| publishes(server, url))) {
         locator.prefer(&host.id, server);

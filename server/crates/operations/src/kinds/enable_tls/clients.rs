@@ -1,8 +1,8 @@
 //! The clients of a cluster whose migration to TLS waits for its confirmation.
 
-use crate::context::Planner;
 use crate::error::PlanError;
-use crate::membership::{PlanningContext, survey_connections};
+use crate::planner::Planner;
+use crate::shared::membership::{PlanningContext, survey_connections};
 use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_rules::clusters::patroni::leases::NodeLeases;

@@ -1,7 +1,7 @@
 //! The intermediate and final configurations of a member during the migration from HTTP to HTTPS.
 
-use crate::certificates::{TlsSide, managed_tls_settings};
-use crate::config::{MemberConfig, SettingChange};
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::shared::certificates::{TlsSide, managed_tls_settings};
 
 const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
 

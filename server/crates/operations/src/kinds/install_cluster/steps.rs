@@ -1,12 +1,12 @@
 //! Builds the steps of an install, without I/O. Host work has one lane per host, and cluster-wide work runs from the
 //! console.
 
-use crate::certificates;
-use crate::config::MemberConfig;
-use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork};
+use crate::plan::steps::{ReversibleActions, accounts};
 use crate::plan::{Lane, Step, StepRole};
-use crate::provision::{Provision, ProvisionHost};
-use crate::steps::{ReversibleActions, accounts};
+use crate::shared::certificates;
+use crate::shared::provision::{Provision, ProvisionHost};
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::etcd::conf::{CONF_PATH, EtcdConf, InitialState, Setting};
 use quorate_domain::operations::install::InstallParams;

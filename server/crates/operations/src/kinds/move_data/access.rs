@@ -1,7 +1,7 @@
 //! Tests a destination as the member's unit sees it. A member that does not find its files starts empty.
 
-use crate::config::MemberConfig;
-use crate::effect::{Action, Run};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{Action, Run};
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, Host};
 

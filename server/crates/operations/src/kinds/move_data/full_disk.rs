@@ -1,10 +1,10 @@
 //! Lets a member leave a full disk. The move writes small files there before it copies anything.
 
-use crate::effect::{Action, Condition, Run};
 use crate::error::CallError;
 use crate::inspection::Directories;
-use crate::service::{STOP_TIMEOUT_SECONDS, ServiceManager};
-use crate::steps::{ReversibleActions, start_marker, start_marker_path};
+use crate::plan::effect::{Action, Condition, Run};
+use crate::plan::service::{STOP_TIMEOUT_SECONDS, ServiceManager};
+use crate::plan::steps::{ReversibleActions, start_marker, start_marker_path};
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_remote::{Command, Host};
 

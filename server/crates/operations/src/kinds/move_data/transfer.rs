@@ -1,9 +1,9 @@
 //! The directories whose files move, the checks of their destinations, and the commands that move them.
 
-use crate::effect::{Action, Condition, Effect, Run};
 use crate::error::CallError;
 use crate::inspection::Directories;
-use crate::steps::restore::processing_timeout_seconds;
+use crate::plan::effect::{Action, Condition, Effect, Run};
+use crate::plan::steps::restore::processing_timeout_seconds;
 use quorate_domain::operations::acceptance::{NO_BOOT_MOUNT, UNSAFE_DISK};
 use quorate_domain::operations::moves::file_system_risk;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};

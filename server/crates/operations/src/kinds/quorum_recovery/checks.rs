@@ -3,9 +3,9 @@
 use super::steps::{DataSource, RecoveryPlanBuilder};
 use super::{MemberDisposition, SourceInputs, SurvivorReport, source_host};
 use crate::plan::Warning;
-use crate::restoring;
-use crate::restoring::MemberRestore;
-use crate::restoring::inspect::{HostInspection, MemberHost};
+use crate::shared::restoring;
+use crate::shared::restoring::MemberRestore;
+use crate::shared::restoring::inspect::{HostInspection, MemberHost};
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::{RecoverySource, Survivor, SurvivorState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};

@@ -2,17 +2,17 @@
 //! can open it. Read-only, and needs no quorum.
 
 use super::voters;
-use crate::context::Planner;
-use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::inspection::service::{self, LOG_LINES, log_lines};
+use crate::inspection::survivor::DataDirState;
 use crate::inspection::{Directories, Inspection, Part};
-use crate::membership::{self, host_of};
-use crate::quorum_probe::PLAN_SILENCE;
-use crate::restoring::inspect::{MemberHost, inspect_for_restore};
-use crate::restoring::{self};
-use crate::steps::binaries::Release;
-use crate::survivor::DataDirState;
+use crate::plan::effect::{ClusterTarget, MemberTarget};
+use crate::plan::steps::binaries::Release;
+use crate::planner::Planner;
+use crate::planner::quorum_probe::PLAN_SILENCE;
+use crate::shared::membership::{self, host_of};
+use crate::shared::restoring;
+use crate::shared::restoring::inspect::{MemberHost, inspect_for_restore};
 use futures::future::join_all;
 use quorate_domain::backups::good_data::GoodData;
 use quorate_domain::backups::snapshots::{

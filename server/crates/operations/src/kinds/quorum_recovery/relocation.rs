@@ -1,13 +1,13 @@
 //! Moves members to new URLs during a quorum recovery, because their hosts have new addresses. Changes no host.
 
 use super::{MemberDisposition, SurvivorReport, disposition};
-use crate::certificates::{TlsFiles, TlsSide};
-use crate::config::MemberConfig;
-use crate::context::Planner;
 use crate::error::{CallError, PlanError};
 use crate::kinds::update_member_urls::certificate::{AddressChange, reissue_actions};
-use crate::restoring::inspect::MemberHost;
-use crate::steps::ReversibleActions;
+use crate::plan::config::MemberConfig;
+use crate::plan::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::certificates::{TlsFiles, TlsSide};
+use crate::shared::restoring::inspect::MemberHost;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::membership::MemberUrls;

@@ -1,9 +1,9 @@
 //! Notices the hosts that return while a recovery excludes them, and reads their data before the cluster opens.
 
 use super::inspect::{hosts_of_members, inspect_member};
-use crate::context::Planner;
-use crate::effect::MemberTarget;
-use crate::quorum_probe::GUARD_SILENCE;
+use crate::plan::effect::MemberTarget;
+use crate::planner::Planner;
+use crate::planner::quorum_probe::GUARD_SILENCE;
 use futures::future::{join_all, try_join_all};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;

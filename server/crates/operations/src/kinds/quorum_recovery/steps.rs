@@ -6,18 +6,18 @@
 //!   of their own.
 //! - Data is copied before it is opened or moved.
 
-use crate::effect::{
+use crate::plan::effect::{
     Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostCleanup, LaneLocation, MemberTarget, SnapshotRef,
     SnapshotWork,
 };
-use crate::membership;
+use crate::plan::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, cold_copy_path};
+use crate::plan::retire::Retirement;
+use crate::plan::service::{self, PriorState, Service};
+use crate::plan::steps::ReversibleActions;
+use crate::plan::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
 use crate::plan::{Lane, Step};
-use crate::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, cold_copy_path};
-use crate::restoring::{MemberRestore, RestorePlanBuilder, ports};
-use crate::retire::Retirement;
-use crate::service::{self, PriorState, Service};
-use crate::steps::ReversibleActions;
-use crate::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
+use crate::shared::membership;
+use crate::shared::restoring::{MemberRestore, RestorePlanBuilder, ports};
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::SurvivingData;
 use quorate_domain::clusters::ClusterMemberRecord;
@@ -76,7 +76,7 @@ impl RecoveryPlanBuilder<'_> {
         if let DataSource::Vault { snapshot, .. } = &self.source {
             steps.push(self.restore.fetch_step(snapshot));
         }
-        steps.extend(crate::restoring::etcdutl::stage_step(&self.restore.members));
+        steps.extend(crate::shared::restoring::etcdutl::stage_step(&self.restore.members));
         let [mut hold, mut stop] =
             <[Step; 2]>::try_from(self.restore.stop_steps()).map_err(|_| "internal error: expected two steps")?;
         hold.lanes.extend(

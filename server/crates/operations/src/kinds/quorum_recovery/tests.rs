@@ -1,9 +1,9 @@
 use super::*;
-use crate::effect::{Action, Condition, Effect, LaneLocation};
 use crate::kinds::install_cluster::tests::host;
 use crate::kinds::restore_in_place::tests::inspection;
-use crate::membership::sample;
+use crate::plan::effect::{Action, Condition, Effect, LaneLocation};
 use crate::plan::{Lane, Step};
+use crate::shared::membership::sample;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{LogPosition, WalState};
 use quorate_domain::etcd::version::{Arch, Version};
@@ -403,7 +403,7 @@ fn excluded_reachable_host_is_stopped_and_keeps_its_data() {
 #[test]
 fn runbook_with_a_host_to_host_copy_is_valid_shell() {
     let (record, report) = survivor_report(5, 2);
-    let script = crate::runbook::render(&plan_for(
+    let script = crate::engine::runbook::render(&plan_for(
         &record,
         &report,
         RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() },

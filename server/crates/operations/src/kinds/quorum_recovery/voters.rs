@@ -1,8 +1,8 @@
 //! Compares etcd's own member list with the console's inventory, for a cluster without quorum.
 
-use crate::context::Planner;
-use crate::restoring::inspect::MemberHost;
-use crate::survivor;
+use crate::inspection::survivor;
+use crate::planner::Planner;
+use crate::shared::restoring::inspect::MemberHost;
 use quorate_domain::backups::snapshots::{MembershipDifference, Survivor};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_etcd::{ListedMember, MemberList};

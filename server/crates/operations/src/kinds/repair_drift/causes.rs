@@ -1,13 +1,13 @@
 //! Turns the repairs of a diagnosis into actions. They need only SSH, so they also work without quorum.
 
-use crate::config::settings;
-use crate::config::{MemberConfig, SettingChange};
 use crate::diagnosis::InspectedMember;
-use crate::effect::Run;
 use crate::inspection::Inspection;
-use crate::provision::{ArchiveTarget, resolve_archives};
-use crate::service;
-use crate::steps::{ReversibleActions, binaries, files};
+use crate::plan::config::settings;
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::plan::effect::Run;
+use crate::plan::service;
+use crate::plan::steps::{ReversibleActions, binaries, files};
+use crate::shared::provision::{ArchiveTarget, resolve_archives};
 use quorate_domain::etcd::conf::START_TIMEOUT_DROP_IN;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::install::{BinarySource, InstallParams};

@@ -1,11 +1,11 @@
 use super::settings::{open_and_loopback_only_configs, to_loopback_urls};
 use super::*;
-use crate::config::MemberConfig;
-use crate::config::settings::wal_dir;
 use crate::kinds::install_cluster::tests::host;
-use crate::membership::sample;
 use crate::plan::Lane;
-use crate::restoring::inspect::HostInspection;
+use crate::plan::config::MemberConfig;
+use crate::plan::config::settings::wal_dir;
+use crate::shared::membership::sample;
+use crate::shared::restoring::inspect::HostInspection;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
@@ -69,10 +69,10 @@ pub(crate) fn sample_plan() -> Plan {
 #[test]
 fn review_still_applies_after_the_snapshot_is_verified() {
     let (unverified, verified) = (plan_with(|_, _, snapshot| snapshot.content = None), sample_plan());
-    let review = crate::render::plan_view(&unverified);
+    let review = crate::engine::render::plan_view(&unverified);
     assert!(verified.is_covered_by(&review));
 
-    assert!(!unverified.is_covered_by(&crate::render::plan_view(&verified)), "a reviewed step is missing");
+    assert!(!unverified.is_covered_by(&crate::engine::render::plan_view(&verified)), "a reviewed step is missing");
     assert!(!plan_with(|_, _, snapshot| snapshot.rejected_by_etcd = true).is_covered_by(&review));
     assert!(!plan_with(|_, _, snapshot| snapshot.sha256 = "ef".into()).is_covered_by(&review));
 }
@@ -233,7 +233,7 @@ fn distinguishes_a_separate_wal_directory_from_the_default() {
 
 #[test]
 fn runbook_is_valid_shell_and_prompts_before_admitting_clients() {
-    let script = crate::runbook::render(&sample_plan());
+    let script = crate::engine::runbook::render(&sample_plan());
     let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
     assert!(check.success(), "{script}");
     let position = |text: &str| script.find(text).expect(text);
@@ -248,7 +248,7 @@ fn runbook_is_valid_shell_and_prompts_before_admitting_clients() {
 fn etcdutl_is_staged_before_the_outage_only_where_it_is_missing() {
     let plan = plan_with(|member_hosts, _, _| {
         member_hosts[1].inspection.as_mut().expect("inspected").etcdutl_release =
-            Some(crate::steps::binaries::Release {
+            Some(crate::plan::steps::binaries::Release {
                 version: Version::new(3, 5, 16),
                 arch: quorate_domain::etcd::version::Arch::Amd64,
                 sha256: "ab".repeat(32),
@@ -266,5 +266,5 @@ fn etcdutl_is_staged_before_the_outage_only_where_it_is_missing() {
 fn rollback_starts_a_member_that_was_in_a_crash_loop_even_if_systemd_gave_up() {
     let prior_state = |running, crash_looped| HostInspection { running, crash_looped, ..inspection(1) }.prior_state();
     assert_eq!(prior_state(false, true), prior_state(true, true));
-    assert_eq!(prior_state(false, false), crate::service::PriorState::Stopped);
+    assert_eq!(prior_state(false, false), crate::plan::service::PriorState::Stopped);
 }

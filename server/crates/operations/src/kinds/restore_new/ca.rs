@@ -1,7 +1,7 @@
 //! Decides whether a restored cluster gets the CA of the snapshot's cluster, so that clients keep their certificates.
 
-use crate::context::Planner;
 use crate::error::PlanError;
+use crate::planner::Planner;
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::operations::acceptance::NEW_CA;
 use quorate_domain::operations::plan::Check;

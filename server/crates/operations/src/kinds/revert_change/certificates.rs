@@ -2,13 +2,13 @@
 
 use super::Refusal;
 use super::host::ask;
-use crate::certificates::{self, TlsFiles, TrustedCaFile};
-use crate::config::MemberConfig;
-use crate::effect::{Action, Issuer, PkiWork, Run};
-use crate::proven::{CertificateFile, FileSet};
-use crate::revert::{CaFiles, authorities, authority_facts, has_same_certificates, is_successor};
-use crate::steps::ReversibleActions;
-use crate::steps::files::{self, Ownership};
+use crate::diagnosis::proven::{CertificateFile, FileSet};
+use crate::diagnosis::revert::{CaFiles, authorities, authority_facts, has_same_certificates, is_successor};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::{Action, Issuer, PkiWork, Run};
+use crate::plan::steps::ReversibleActions;
+use crate::plan::steps::files::{self, Ownership};
+use crate::shared::certificates::{self, TlsFiles, TrustedCaFile};
 use quorate_domain::Timestamp;
 use quorate_domain::pki::ClusterPki;
 use quorate_remote::Host;
@@ -59,7 +59,7 @@ pub(super) struct TlsCase<'a> {
     pub host: &'a Host,
     pub member: &'a str,
     pub proven: &'a FileSet,
-    /// See [`crate::revert::blocking_directories`].
+    /// See [`crate::diagnosis::revert::blocking_directories`].
     pub directories: Vec<(&'a String, &'a Ownership, &'a Ownership)>,
     /// The reverted configuration.
     pub config: &'a MemberConfig,

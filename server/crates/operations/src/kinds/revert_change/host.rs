@@ -1,10 +1,10 @@
 //! The commands with which a revert inspects a member's host.
 
 use crate::diagnosis::InspectedMember;
-use crate::effect::{Action, Condition, Effect};
 use crate::error::CallError;
 use crate::inspection::Directories;
-use crate::survivor::DataDirState;
+use crate::inspection::survivor::DataDirState;
+use crate::plan::effect::{Action, Condition, Effect};
 use futures::future::join_all;
 use quorate_remote::{Command, Host};
 use quorate_rules::operations::revert::rule::StoredData;

@@ -1,7 +1,7 @@
 use super::*;
-use crate::config::Reversal;
 use crate::diagnosis::sample::stopped_members;
-use crate::membership::sample;
+use crate::plan::config::Reversal;
+use crate::shared::membership::sample;
 
 const PROVEN: &str = "name: a\ndata-dir: /var/lib/etcd\n";
 
@@ -13,7 +13,7 @@ fn revert(name: &str, restart: Restart) -> Revert {
         files: reversal.write(&reversal.proven, "tok"),
         unchanged_guard: Effect::Guard { condition: Condition::exists("/etc"), otherwise: "edited".into() }.into(),
         paths: reversal.changed_files(&reversal.proven).iter().map(|file| file.path.clone()).collect(),
-        settings: crate::revert::changed_settings(&present, &reversal.proven),
+        settings: crate::diagnosis::revert::changed_settings(&present, &reversal.proven),
         config: reversal.proven,
         kept: Vec::new(),
         restart,

@@ -1,8 +1,8 @@
 //! Detects Patroni and Kubernetes from their keys in etcd, and other clients from their connections. Reports how
 //! authentication affects them.
 
-use crate::context::Planner;
-use crate::membership::{Connections, PlanningContext, survey_connections};
+use crate::planner::Planner;
+use crate::shared::membership::{Connections, PlanningContext, survey_connections};
 use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniCluster, PatroniNode, PatroniScope};
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn version_check_lists_only_outdated_patroni_nodes() {
-        let scope = crate::patroni::sample_scope();
+        let scope = crate::shared::patroni::sample_scope();
         let node = |name: &str, version: &str| PatroniNode {
             name: name.into(),
             version: version.parse().ok(),

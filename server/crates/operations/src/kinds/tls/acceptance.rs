@@ -1,8 +1,8 @@
 //! Checks that new connections work with a replaced certificate.
 
 use super::Node;
-use crate::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, Run};
-use crate::steps::files::backup_path;
+use crate::plan::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, Run};
+use crate::plan::steps::files::backup_path;
 
 const PEERS_ACCEPT_SCRIPT: &str = include_str!("peers_accept.sh");
 const PEERS_TIMEOUT_SECONDS: u32 = 120;

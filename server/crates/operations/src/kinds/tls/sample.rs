@@ -1,10 +1,10 @@
 use super::{Node, TlsSurvey};
-use crate::certificates::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile, credentials_id};
-use crate::config::MemberConfig;
-use crate::effect::MemberTarget;
-use crate::membership::{PlanningContext, sample};
 use crate::plan::Plan;
-use crate::steps::files::Ownership;
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::MemberTarget;
+use crate::plan::steps::files::Ownership;
+use crate::shared::certificates::{KeyPairFiles, TlsFiles, TlsSide, TrustedCaFile, credentials_id};
+use crate::shared::membership::{PlanningContext, sample};
 use quorate_domain::Timestamp;
 use quorate_domain::operations::plan::Verdict;
 use quorate_domain::pki::ClusterPki;

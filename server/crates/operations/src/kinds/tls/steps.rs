@@ -1,9 +1,9 @@
 use super::{Node, TlsSurvey};
-use crate::certificates::KeyPairFiles;
-use crate::effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork};
-use crate::membership::{self, ClusterMember};
+use crate::plan::effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork};
+use crate::plan::steps::{ReversibleActions, files, start_marker};
 use crate::plan::{Lane, Step, StepRole};
-use crate::steps::{ReversibleActions, files, start_marker};
+use crate::shared::certificates::KeyPairFiles;
+use crate::shared::membership::{self, ClusterMember};
 use quorate_domain::pki::CaSlot;
 
 /// How long to wait for a member to serve a new certificate, including the time to start a stopped member.

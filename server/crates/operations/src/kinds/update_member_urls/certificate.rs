@@ -1,11 +1,11 @@
 //! Makes sure that a member's certificates are valid for its new URLs.
 
-use crate::certificates::{TlsFiles, TlsSide, issuer};
-use crate::config::MemberConfig;
-use crate::context::Planner;
-use crate::effect::PkiWork;
-use crate::membership::ClusterMember;
-use crate::steps::{ReversibleActions, files};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::PkiWork;
+use crate::plan::steps::{ReversibleActions, files};
+use crate::planner::Planner;
+use crate::shared::certificates::{TlsFiles, TlsSide, issuer};
+use crate::shared::membership::ClusterMember;
 use quorate_domain::Timestamp;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::membership::UpdateUrlsParams;

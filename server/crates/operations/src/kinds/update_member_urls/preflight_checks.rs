@@ -1,11 +1,11 @@
 //! Checks that a member's new addresses are available on its host, and reachable from the other members and the
 //! console. Read-only. A port that the member itself uses counts as free, because the member restarts.
 
-use crate::context::Planner;
-use crate::effect::MemberRef;
-use crate::membership::{ClusterMember, PlanningContext, connected_clients, is_voter};
-use crate::provision::check_client_port;
-use crate::steps::ReversibleActions;
+use crate::plan::effect::MemberRef;
+use crate::plan::steps::ReversibleActions;
+use crate::planner::Planner;
+use crate::shared::membership::{ClusterMember, PlanningContext, connected_clients, is_voter};
+use crate::shared::provision::check_client_port;
 use futures::future::join_all;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts};
 use quorate_domain::names::split_url;

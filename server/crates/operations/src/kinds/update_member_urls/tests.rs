@@ -1,5 +1,5 @@
 use super::*;
-use crate::membership::sample;
+use crate::shared::membership::sample;
 use quorate_domain::MemberId;
 
 /// Gives the members the configuration that an install writes.

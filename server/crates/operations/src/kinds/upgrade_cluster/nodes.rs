@@ -1,10 +1,10 @@
 //! The members of a cluster whose version changes, with the facts about their hosts.
 
-use crate::config::MemberConfig;
-use crate::effect::LaneLocation;
 use crate::error::CallError;
 use crate::inspection::installation::Binaries;
-use crate::membership::{ClusterMember, PlanningContext};
+use crate::plan::config::MemberConfig;
+use crate::plan::effect::LaneLocation;
+use crate::shared::membership::{ClusterMember, PlanningContext};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;

@@ -3,9 +3,9 @@
 use super::nodes::Node;
 use crate::error::PlanError;
 use crate::plan::Warning;
-use crate::provision::{ArchiveTarget, ResolvedRelease, resolve_archives};
-use crate::steps::ReversibleActions;
-use crate::steps::staging::StagingDir;
+use crate::plan::steps::ReversibleActions;
+use crate::plan::steps::staging::StagingDir;
+use crate::shared::provision::{ArchiveTarget, ResolvedRelease, resolve_archives};
 use futures::future::join_all;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::packages::{PackageManager, Packages, PinnedPackage, shared_releases};

@@ -2,15 +2,15 @@
 
 use super::nodes::Node;
 use super::releases::{Releases, pins, versions_to_stage};
-use crate::config::{MemberConfig, SettingChange};
-use crate::effect::{
+use crate::plan::config::{MemberConfig, SettingChange};
+use crate::plan::effect::{
     Action, ClusterTarget, ClusterUpdate, Effect, MemberCall, SnapshotWork, StartChange, VersionState, minor_version,
 };
-use crate::membership::{self, PlanningContext};
+use crate::plan::steps::staging::StagingDir;
+use crate::plan::steps::{ReversibleActions, packages, start_marker};
 use crate::plan::{Lane, Plan, Step, StepRole};
-use crate::steps::staging::StagingDir;
-use crate::steps::{ReversibleActions, packages, start_marker};
-use crate::upgrade_clients::V2CleanupPlan;
+use crate::shared::membership::{self, PlanningContext};
+use crate::shared::upgrade_clients::V2CleanupPlan;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::ConnectionMode;
 use quorate_domain::etcd::version::Version;

@@ -1,9 +1,9 @@
 use super::*;
-use crate::effect::{Effect, MemberCall};
+use crate::engine::runbook;
 use crate::inspection::installation::Binaries;
-use crate::membership::sample;
-use crate::provision::ResolvedRelease;
-use crate::runbook;
+use crate::plan::effect::{Effect, MemberCall};
+use crate::shared::membership::sample;
+use crate::shared::provision::ResolvedRelease;
 use quorate_domain::etcd::version::Arch;
 use quorate_domain::operations::install::InstallParams;
 

@@ -2,8 +2,8 @@
 //! that login fails after the removal, the key that should remain is installed again over the open connection.
 
 use quorate_domain::hosts::KeyInstallResult;
-use quorate_operations::effect::SshKeySlot;
-use quorate_operations::executor::{MIN_ATTEMPTS, retry_delay};
+use quorate_operations::engine::executor::{MIN_ATTEMPTS, retry_delay};
+use quorate_operations::plan::effect::SshKeySlot;
 use quorate_remote::{ConsoleKey, HostPool, RemoteError, Target};
 use std::slice;
 

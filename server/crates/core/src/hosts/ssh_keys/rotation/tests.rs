@@ -4,7 +4,7 @@ use super::*;
 use crate::Console;
 use crate::testing::console_in;
 use quorate_domain::hosts::{HostKey, Trust};
-use quorate_operations::executor::MIN_ATTEMPTS;
+use quorate_operations::engine::executor::MIN_ATTEMPTS;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

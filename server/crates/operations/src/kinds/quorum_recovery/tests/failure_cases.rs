@@ -82,7 +82,7 @@ fn no_fencing_if_all_members_are_included() {
     assert!(!keys(&plan).contains(&"alone") && !keys(&plan).contains(&"fence"), "{:?}", keys(&plan));
     let first = plan.steps.iter().position(|step| step.confirmation.is_some()).expect("a confirmation step");
     assert!(plan.steps[first].key.starts_with("open_") && plan.point_of_no_return == u32::try_from(first).ok());
-    let script = crate::runbook::render(&plan);
+    let script = crate::engine::runbook::render(&plan);
     assert!(std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs").success());
 }
 

@@ -1,7 +1,7 @@
 //! Tests for hosts that have new IP addresses.
 
 use super::*;
-use crate::config::MemberConfig;
+use crate::plan::config::MemberConfig;
 use quorate_rules::operations::relocation::HostNetwork;
 use serde_json::json;
 
