@@ -111,3 +111,45 @@ test("a restore finishes while the default storage is full, hangs or refuses con
   await once(s3Process, "exit");
   await restore("(is unreachable|did not respond)");
 });
+
+test("the master key and the CA key of a removed cluster are not lost without a word @soak", async ({ page, freshConsole: server, wipedHosts: [host], expectedTrouble }) => {
+  test.setTimeout(300_000);
+  const button = (name: string) => page.getByRole("button", { name, exact: true });
+  const password = newPassword();
+  addUser(server.dataDir, "ada", "admin", password);
+  const api = new Api(server.url, createToken(server.dataDir, "test", "admin"));
+  await api.install("demo", await api.addLabHosts([host.number]), { scheme: "https" });
+  const { id: cluster } = await api.healthy("demo", 1);
+  const { name } = await takeSnapshot(api, cluster);
+
+  const place = { kind: "s3", endpoint: `http://127.0.0.1:${s3.port}`, bucket: s3.bucket, access_key_id: s3.key };
+  const { id: vault } = await api.post("/vaults", { name: "offsite", place, secret_access_key: s3.secret, encryption: "none" });
+  await api.call("PUT", "/console/default-vault", { vault });
+  await open(page, `${server.url}/login`);
+  await fillLogin(page, "ada", password);
+  await live(page);
+  await open(page, `${server.url}/settings/backups`);
+  await button("Back up now").click();
+  await expect(page.getByRole("row", { name: /console-\d{8}/ }).first()).toContainText("good");
+
+  await open(page, `${server.url}/backups`);
+  await expect(button("Mark as saved")).toBeVisible();
+  await shotsWideAndNarrow(page, "master-key-not-saved");
+  await button("Mark as saved").click();
+  await expect(button("Mark as saved")).toHaveCount(0);
+
+  await api.call("DELETE", `/clusters/${cluster}`);
+  await open(page, `${server.url}/backups`);
+  const dialog = page.getByRole("dialog", { name: "Delete this snapshot?" });
+  await button("Actions…").click();
+  await page.getByRole("dialog", { name }).getByRole("button", { name: "Delete…" }).click();
+  expectedTrouble.push(...refusal(409, "/rpc/delete_snapshot"));
+  await dialog.getByRole("button", { name: "Delete", exact: true }).click();
+  await expect(dialog).toContainText("Only this snapshot keeps the CA key");
+  await shotsWideAndNarrow(page, "last-snapshot-with-ca-key");
+
+  await dialog.getByLabel("Accept the loss of the CA key").check();
+  await dialog.getByRole("button", { name: "Delete", exact: true }).click();
+  await expect(dialog).toBeHidden();
+  expect(await api.list("/snapshots")).toEqual([]);
+});
