@@ -136,7 +136,7 @@ test("a second admin reviews the plan of a request and rejects it @smoke", async
   }
 });
 
-test("what was decided is listed on a phone @phone @smoke", async ({ page, console: server }) => {
+test("what was decided is listed on a phone @phone", async ({ page, console: server }) => {
   await logIn(page, server.logins.viewer);
   await open(page, "/approvals");
   await expect(page.getByRole("heading", { level: 1, name: "Approvals" })).toBeVisible();

@@ -2,7 +2,7 @@
 import { expect, test } from "./fixtures";
 import { fillLogin, live, open } from "./steps";
 
-test("a pasted space breaks no name, and a double tap confirms nothing @phone @smoke", async ({ page, freshConsole: server }) => {
+test("a pasted space breaks no name, and a double tap confirms nothing @phone", async ({ page, freshConsole: server }) => {
   const login = server.addAdmin();
   await open(page, `${server.url}/login`);
   await fillLogin(page, ` ${login.name}\u00a0`, login.password);

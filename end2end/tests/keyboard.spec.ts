@@ -21,7 +21,7 @@ test("the login form by keyboard alone @smoke", async ({ page, console: server }
   await expect(page.getByRole("heading", { level: 1, name: "Clusters" })).toBeVisible();
 });
 
-test("the skip link comes first, shows itself, and leads past the rail @smoke", async ({ page, console: server }) => {
+test("the skip link comes first, shows itself, and leads past the rail", async ({ page, console: server }) => {
   await logIn(page, server.logins.admin);
   await open(page, "/hosts");
   await page.keyboard.press("Tab");
@@ -34,7 +34,7 @@ test("the skip link comes first, shows itself, and leads past the rail @smoke", 
   await expect(page.locator("main :focus")).toHaveCount(1);
 });
 
-test("the rail is walked in the order of the eye @smoke", async ({ page, console: server }) => {
+test("the rail is walked in the order of the eye", async ({ page, console: server }) => {
   await logIn(page, server.logins.admin);
   await open(page, "/");
   await tabsThrough(page, [

@@ -16,7 +16,7 @@ test("the manual opens from the sidebar, and its links lead to sections", async 
   await expect(page.getByRole("heading", { level: 2, name: "Reclaim space" })).toBeInViewport();
 });
 
-test("a wizard opens its section in a new tab @smoke", async ({ page, console: server }) => {
+test("a wizard opens its section in a new tab", async ({ page, console: server }) => {
   await logIn(page, server.logins.admin);
   await open(page, "/clusters/adopt");
   const opened = page.context().waitForEvent("page");

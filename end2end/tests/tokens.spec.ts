@@ -100,7 +100,7 @@ test("a service user gets a token for one cluster, and it is refused elsewhere, 
   await server.api.call("DELETE", `/users/${owner}`);
 });
 
-test("tokens can be made on a phone @phone @smoke", async ({ page, console: server }) => {
+test("tokens can be made on a phone @phone", async ({ page, console: server }) => {
   await logIn(page, server.logins.viewer);
   await open(page, "/settings/tokens");
   const make = page.getByRole("region", { name: "Create token" });
