@@ -278,10 +278,8 @@ impl Operations {
         row: &OperationRow,
         after: i64,
     ) -> Result<Vec<OutputLine>, CoreError> {
-        if Redaction::new(rights, &row.kind, row.cluster.as_ref()).hides_text() {
-            return Ok(Vec::new());
-        }
-        Ok(self.store.output(&row.id, after, MAX_OUTPUT_LINES).await?)
+        let lines = self.store.output(&row.id, after, MAX_OUTPUT_LINES).await?;
+        Ok(Redaction::new(rights, &row.kind, row.cluster.as_ref()).output(lines))
     }
 
     /// A live message without the text that key rules hide. `None` if nothing of it remains.

@@ -4,7 +4,7 @@
 
 use crate::keys::{KeyLocation, key_locations};
 use quorate_domain::operations::plan::{Check, CheckKind, EffectView, PlanView};
-use quorate_domain::operations::{LogEntry, LogKind, OperationKind as Kind, OperationSummary};
+use quorate_domain::operations::{LogEntry, LogKind, OperationKind as Kind, OperationSummary, OutputLine};
 use quorate_domain::{Action, ClusterId, Rights, Role};
 
 const HIDDEN_TEXT: &str = "Details are hidden by your key rules";
@@ -72,6 +72,17 @@ impl Redaction {
             return check.clone();
         }
         check.with_result("", check.verdict, HIDDEN_TEXT, "Ask an admin of the cluster")
+    }
+
+    /// Replaces the output of each step with one notice. It keeps the last sequence number, from which a reader continues.
+    pub(super) fn output(self, lines: Vec<OutputLine>) -> Vec<OutputLine> {
+        if !self.hides_text() {
+            return lines;
+        }
+        let last_lines = lines.chunk_by(|a, b| a.step == b.step).filter_map(<[_]>::last);
+        last_lines
+            .map(|last| OutputLine { host: String::new(), text: HIDDEN_TEXT.into(), progress: None, ..*last })
+            .collect()
     }
 
     pub(super) fn hide_in_entry(self, entry: &mut LogEntry) {
@@ -157,6 +168,21 @@ mod tests {
 
     fn cluster(n: u8) -> ClusterId {
         ClusterId::from_random([n; 10])
+    }
+
+    #[test]
+    fn hidden_output_is_one_notice_for_each_step() {
+        let line = |(seq, step), text: &str| OutputLine {
+            seq,
+            at: Timestamp(0),
+            step,
+            host: String::new(),
+            text: text.into(),
+            progress: None,
+        };
+        let lines = [(1, 0), (2, 0), (3, 1)].map(|position| line(position, "/pay/a")).to_vec();
+        assert_eq!(Redaction::AllText.output(lines.clone()), [line((2, 0), HIDDEN_TEXT), line((3, 1), HIDDEN_TEXT)]);
+        assert_eq!(Redaction::None.output(lines.clone()), lines);
     }
 
     fn plan(kind: &str, params: Value) -> PlanView {
