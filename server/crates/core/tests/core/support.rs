@@ -69,8 +69,8 @@ impl Fixture {
             etcd.client(0).canary_put(format!("/blob/{n}").as_bytes(), &value, SETTLE_TIMEOUT).await.unwrap();
         }
 
-        // Hashing commits etcd's pending batch. Otherwise the first poll can see less than half of the size.
-        etcd.client(0).call(SETTLE_TIMEOUT, async |etcd| Ok(etcd.maintenance_client().hash().await?)).await.unwrap();
+        // Otherwise the size depends on when etcd commits its batches: from half of the data to 1.4 times as much.
+        etcd.client(0).defragment(SETTLE_TIMEOUT).await.unwrap();
 
         let fixture = Self::with_config(etcd, |_| {}).await;
         fixture.wait_until_healthy(size).await;
