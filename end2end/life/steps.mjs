@@ -83,7 +83,7 @@ async function changeSettings({ cluster, model }) {
 async function revertMistake({ cluster, model }) {
   const { members } = await cluster.call("GET", "");
   const params = { cluster: cluster.id, members: members.map(({ name }) => name) };
-  await until("proven files", 120, async () => {
+  await until("known-good files", 120, async () => {
     await cluster.call("POST", "/diagnosis", {});
     const { checks } = await cluster.api.post("/plans", { kind: "revert_change", params });
     return !JSON.stringify(checks).includes("has not seen it work");

@@ -87,7 +87,7 @@ impl Reversions {
         let changed = [changed.as_slice(), reversion.variables.as_slice()].concat();
         let text =
             format!("{}: {} changed. The earlier files last worked ", join_with_and(members), join_with_and(&changed));
-        let note = match (reversion.has_returned, reversion.is_unproven) {
+        let note = match (reversion.has_returned, reversion.has_never_worked) {
             (true, _) => ". This change was undone before and has returned.",
             (false, true) => ". etcd has not worked with the present files yet.",
             (false, false) => ".",

@@ -13,9 +13,9 @@ mod expiry;
 mod former_members;
 mod heartbeat;
 mod inspection;
+mod known_good;
 mod losses;
 mod protections;
-mod proven;
 mod readers;
 mod readiness;
 mod records;
@@ -68,7 +68,7 @@ area! {
         firing: watch::Sender<Arc<Vec<Alert>>>,
         active_silences: watch::Sender<Arc<Vec<Silence>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
-        recorded_inspections: tokio::sync::Mutex<proven::RecordedInspections>,
+        recorded_inspections: tokio::sync::Mutex<known_good::RecordedInspections>,
         investigations: Mutex<activity::Investigations>,
         inspections: Mutex<inspection::Inspections>,
         evaluator: tokio::sync::Mutex<evaluation::Evaluator>,

@@ -3,8 +3,8 @@
 mod boot;
 mod claims;
 pub(crate) mod drift;
+pub mod known_good;
 mod links;
-pub mod proven;
 mod reading;
 pub(crate) mod reversions;
 pub(crate) mod revert;

@@ -15,7 +15,7 @@ use crate::error::CallError;
 use crate::plan::effect::{
     ClusterTarget, ClusterUpdate, FencedData, HostCleanup, Issuer, NewCluster, PkiWork, SshKeyWork,
 };
-use crate::plan::file_set::ProvenSet;
+use crate::plan::file_set::KnownGoodSet;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
@@ -134,7 +134,8 @@ pub trait ClusterStore: Send + Sync {
     }
 
     /// The files with which each member last worked, by its name and newest first. Outdated sets are left out.
-    async fn proven_sets(&self, cluster: &ClusterRecord) -> Result<BTreeMap<String, Vec<ProvenSet>>, StoreError>;
+    async fn known_good_sets(&self, cluster: &ClusterRecord)
+    -> Result<BTreeMap<String, Vec<KnownGoodSet>>, StoreError>;
 
     /// The key prefixes of the Patroni clusters that findings know, by the name of their etcd cluster.
     async fn patroni_prefixes(&self, _cluster: &str) -> Result<Vec<String>, StoreError> {

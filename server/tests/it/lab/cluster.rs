@@ -130,7 +130,7 @@ impl LabCluster {
     /// Inspects the hosts until the console has files of each member that a revert can return to.
     pub(super) async fn prove_files(&self) {
         let names = Vec::from_iter(self.view().await["members"].items().map(|member| member["name"].clone()));
-        until(TIMEOUT, "the files are proven", async || {
+        until(TIMEOUT, "the files are known-good", async || {
             self.env.app.post(&format!("/clusters/{}/diagnosis", self.id), json!({})).await;
             let plan = self.plan("revert_change", json!({"cluster": self.id, "members": names})).await;
             !plan["checks"].to_string().contains("has not seen it work")

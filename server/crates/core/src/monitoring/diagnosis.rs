@@ -1,6 +1,6 @@
 //! Decides when the hosts of a cluster's members are inspected, and keeps the latest diagnosis.
 
-use super::{Monitoring, changes, proven};
+use super::{Monitoring, changes, known_good};
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
 use crate::retry_delays::RetryDelays;
@@ -193,8 +193,9 @@ impl Monitoring {
                 "cannot compare the members with their profiles"
             );
         }
-        if let Err(error) =
-            self.compare_with_proven_files(&record, before, &mut diagnosis, (&inspected, &readings), &failures).await
+        if let Err(error) = self
+            .compare_with_known_good_files(&record, before, &mut diagnosis, (&inspected, &readings), &failures)
+            .await
         {
             tracing::warn!(cluster = record.name, error = chain(&error), "cannot record the files that work");
         }
@@ -202,7 +203,7 @@ impl Monitoring {
         let diagnosis = Arc::new(diagnosis);
         self.diagnoses().record(&view, diagnosis.clone(), self.now());
         // Pages reload the reversions with the findings, but a harmless change has no finding.
-        if proven::reversions(Some(&diagnosis)) != proven::reversions(previous.as_deref()) {
+        if known_good::reversions(Some(&diagnosis)) != known_good::reversions(previous.as_deref()) {
             self.publish(LiveMessage::Findings);
         }
         Ok(Some(diagnosis))

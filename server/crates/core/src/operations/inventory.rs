@@ -22,7 +22,7 @@ use quorate_domain::{
 use quorate_etcd::{Access, GuardedTxn, Pair, Write, content};
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::{KeyChange, KeyChanges};
-use quorate_operations::diagnosis::proven::{Histories, ProvenSet};
+use quorate_operations::diagnosis::known_good::{Histories, KnownGoodSet};
 use quorate_operations::plan::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
 use quorate_operations::planner::{
     CertificateStore, ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
@@ -249,8 +249,11 @@ impl ClusterStore for ConsoleInventory {
         self.0.store.restore_history(id).await
     }
 
-    async fn proven_sets(&self, cluster: &ClusterRecord) -> Result<BTreeMap<String, Vec<ProvenSet>>, StoreError> {
-        Ok(self.0.store.proven_files::<Histories>(&cluster.id).await?.sets(cluster))
+    async fn known_good_sets(
+        &self,
+        cluster: &ClusterRecord,
+    ) -> Result<BTreeMap<String, Vec<KnownGoodSet>>, StoreError> {
+        Ok(self.0.store.known_good_files::<Histories>(&cluster.id).await?.sets(cluster))
     }
 
     async fn patroni_prefixes(&self, cluster: &str) -> Result<Vec<String>, StoreError> {

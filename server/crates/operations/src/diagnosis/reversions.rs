@@ -1,6 +1,6 @@
 //! What a revert would put back on each member, for findings and pages.
 
-use crate::diagnosis::proven::{Circumstances, FileSet, Histories, History, ProvenSet, revert_target};
+use crate::diagnosis::known_good::{Circumstances, FileSet, Histories, History, KnownGoodSet, revert_target};
 use crate::diagnosis::{InspectedCluster, InspectedMember};
 use crate::error::CallError;
 use crate::inspection::Inspection;
@@ -47,7 +47,7 @@ impl Planner {
                 && let Inspection { config: Err(_), connection: Some(host), .. } = &member.inspection
                 && let Some(set) = histories.sets(record).get(&result.member).and_then(|sets| sets.first())
                 && let Ok(reversal) = Reversal::read(host, &member.record.layout, &set.files.config).await
-                && lacks_binary(host, &reversal.proven).await.unwrap_or(false)
+                && lacks_binary(host, &reversal.known_good).await.unwrap_or(false)
             {
                 result.reversion = None;
             }
@@ -83,15 +83,15 @@ impl Histories {
                 continue;
             };
             let present = FileSet::of(member);
-            let is_proven = sets.first().map(|set| &set.files) == present.as_ref();
+            let is_known_good = sets.first().map(|set| &set.files) == present.as_ref();
             // The store cannot be read any more once the API is off.
-            if is_proven && let Some(has_keys) = circumstances.v2_stores.get(&result.member) {
+            if is_known_good && let Some(has_keys) = circumstances.v2_stores.get(&result.member) {
                 history.has_v2_keys = *has_keys;
             }
 
             result.reversion = reversion(member, &inspected.0, present.as_ref(), sets, history, circumstances);
             if blames_files(result, circumstances.failures, now) {
-                history.blame(is_proven, now);
+                history.blame(is_known_good, now);
             }
         }
     }
@@ -102,7 +102,7 @@ fn reversion(
     member: &InspectedMember,
     members: &[InspectedMember],
     present: Option<&FileSet>,
-    sets: &[ProvenSet],
+    sets: &[KnownGoodSet],
     history: &History,
     circumstances: &Circumstances<'_>,
 ) -> Option<Reversion> {
@@ -128,10 +128,10 @@ fn reversion(
         target.files.tls_paths().chain(target.files.directories.keys()).any(|path| preview.files.contains(path));
     Some(Reversion {
         member: name.clone(),
-        worked_at: target.proven_at,
+        worked_at: target.worked_at,
         has_service: changed.iter().any(|file| !matches!(file.role, FileRole::Environment | FileRole::Yaml)),
         has_config: !changed.is_empty(),
-        is_unproven: sets.iter().all(|set| Some(&set.files) != present),
+        has_never_worked: sets.iter().all(|set| Some(&set.files) != present),
         has_returned: history.has_returned && present.is_some(),
         breaks_v2_clients: history.has_v2_keys
             && enables_v2(&target.files)

@@ -5,7 +5,7 @@ mod access;
 pub(crate) use access::{CaFiles, widened_access};
 
 use crate::diagnosis::InspectedMember;
-use crate::diagnosis::proven::{CertificateFile, FileSet, ProvenSet};
+use crate::diagnosis::known_good::{CertificateFile, FileSet, KnownGoodSet};
 use crate::plan::config::settings::{data_dir, wal_dir};
 use crate::plan::config::{ConfigFile, FileRole, MemberConfig, Reversal, SettingChange};
 use crate::plan::steps::files::Ownership;
@@ -26,13 +26,13 @@ pub(crate) struct Reverted {
     pub kept: Vec<(String, Reason)>,
 }
 
-/// Corrects the proven files as the rule demands. `facts.proven` are the settings of the set.
+/// Corrects the known-good files as the rule demands. `facts.known_good` are the settings of the set.
 pub(crate) fn reverted(reversal: &Reversal, facts: &SettingFacts<'_>) -> Result<Reverted, Reason> {
-    let (mut settings, mut kept) = (facts.proven.clone(), reversal.kept.clone());
+    let (mut settings, mut kept) = (facts.known_good.clone(), reversal.kept.clone());
     let corrections = facts.corrections()?;
     // The settings in a file that must stay return one by one.
     let mut names: BTreeSet<&String> =
-        facts.proven.keys().chain(reversal.proven.settings().keys()).filter(|_| !kept.is_empty()).collect();
+        facts.known_good.keys().chain(reversal.known_good.settings().keys()).filter(|_| !kept.is_empty()).collect();
     for correction in &corrections {
         names.insert(&correction.name);
         settings.remove(&correction.name);
@@ -41,7 +41,7 @@ pub(crate) fn reverted(reversal: &Reversal, facts: &SettingFacts<'_>) -> Result<
     }
 
     let changes: Vec<SettingChange> = names.iter().map(|name| (name.as_str(), settings.get(*name).cloned())).collect();
-    let config = reversal.proven.with(&changes).map_err(|_| Reason::Uneditable)?;
+    let config = reversal.known_good.with(&changes).map_err(|_| Reason::Uneditable)?;
     // The editors change a Compose file only inside etcd's service, but a shared variable belongs to all services.
     let must_stay =
         |file: &&ConfigFile| file.role != FileRole::Compose && reversal.kept.iter().any(|(path, _)| *path == file.path);
@@ -75,12 +75,14 @@ pub(crate) fn has_same_certificates(a: &str, b: &str) -> bool {
     fingerprints(a) == fingerprints(b)
 }
 
-/// Whether the certificate `present` has the issuer, the names and the usage with which `proven` worked, as after a
+/// Whether the certificate `present` has the issuer, the names and the usage with which `known_good` worked, as after a
 /// renewal.
-pub(crate) fn is_successor(present: &str, proven: &CertificateFile, cas: &[&str], now: Timestamp) -> bool {
-    let (Ok(new), Ok(old)) = (quorate_pki::inspect(present), quorate_pki::inspect(&proven.pem)) else { return false };
+pub(crate) fn is_successor(present: &str, known_good: &CertificateFile, cas: &[&str], now: Timestamp) -> bool {
+    let (Ok(new), Ok(old)) = (quorate_pki::inspect(present), quorate_pki::inspect(&known_good.pem)) else {
+        return false;
+    };
     old.names.iter().all(|name| quorate_pki::covers(&new, name))
-        && (quorate_pki::allows_client_auth(present) || !quorate_pki::allows_client_auth(&proven.pem))
+        && (quorate_pki::allows_client_auth(present) || !quorate_pki::allows_client_auth(&known_good.pem))
         && ((new.issuer == old.issuer && cas.is_empty()) || cas.iter().any(|ca| quorate_pki::trusts(ca, present, now)))
 }
 
@@ -97,11 +99,11 @@ pub(crate) fn authority_facts(pem: &str, peers: &[&FileSet], now: Timestamp) -> 
 /// a directory, so it changes only if etcd cannot read a file in it.
 pub(crate) fn blocking_directories<'a>(
     member: &'a InspectedMember,
-    proven: &'a FileSet,
+    known_good: &'a FileSet,
 ) -> Vec<(&'a String, &'a Ownership, &'a Ownership)> {
     let (Ok(tls), Some(input)) = (&member.inspection.tls, &member.diagnosis.input) else { return Vec::new() };
     let Ok(next) = &input.inspection.next else { return Vec::new() };
-    let changed = proven.directories.iter().filter_map(|(path, old)| {
+    let changed = known_good.directories.iter().filter_map(|(path, old)| {
         let now = tls.directories.get(path).filter(|now| *now != old)?;
         next.unreadable_files.iter().any(|(file, _)| Path::new(file).starts_with(path)).then_some((path, now, old))
     });
@@ -116,7 +118,7 @@ pub(crate) fn authorities(files: &FileSet) -> impl Iterator<Item = &str> {
 pub(crate) fn preview(
     member: &InspectedMember,
     members: &[InspectedMember],
-    set: &ProvenSet,
+    set: &KnownGoodSet,
     record: &ClusterRecord,
 ) -> Preview {
     try_preview(member, members, set, record)
@@ -126,7 +128,7 @@ pub(crate) fn preview(
 fn try_preview(
     member: &InspectedMember,
     members: &[InspectedMember],
-    set: &ProvenSet,
+    set: &KnownGoodSet,
     record: &ClusterRecord,
 ) -> Result<Preview, Reason> {
     let Some(input) = &member.diagnosis.input else { return Ok(Preview::default()) };
@@ -136,12 +138,12 @@ fn try_preview(
         client_urls: vec![member.client_url.clone()],
     };
     let mut facts = SettingFacts {
-        proven: &set.files.settings,
+        known_good: &set.files.settings,
         present: member.inspection.config().map(MemberConfig::settings),
         member: &listed(&member.record),
         members: &Vec::from_iter(record.members.iter().map(listed)),
         database_bytes: 0,
-        data: DataChoice::Proven,
+        data: DataChoice::KnownGood,
         is_containerized: member.record.layout.is_containerized(),
     };
     let Some(present) = member.inspection.config() else {
@@ -154,9 +156,9 @@ fn try_preview(
     };
 
     let reversal = Reversal::of(present, &set.files.config).map_err(|_| Reason::Uneditable)?;
-    let keeps_data_dir = data_dir(&reversal.proven) == data_dir(present);
+    let keeps_data_dir = data_dir(&reversal.known_good) == data_dir(present);
     let lacks_data = !matches!(input.inspection.data, None | Some(Data::Present(_)));
-    if lacks_data && keeps_data_dir && wal_dir(&reversal.proven) == wal_dir(present) {
+    if lacks_data && keeps_data_dir && wal_dir(&reversal.known_good) == wal_dir(present) {
         return Err(Reason::NoData);
     }
     if !keeps_data_dir && data_dir(present) == member.record.data_dir {
@@ -179,15 +181,15 @@ fn try_preview(
     Ok(Preview { files, settings, kept, refusal, widens_access })
 }
 
-fn changed_tls_paths(present: &FileSet, proven: &FileSet, now: Timestamp) -> Vec<String> {
-    let cas: Vec<&str> = authorities(proven).collect();
+fn changed_tls_paths(present: &FileSet, known_good: &FileSet, now: Timestamp) -> Vec<String> {
+    let cas: Vec<&str> = authorities(known_good).collect();
     let has_changed = |old: &&CertificateFile| {
         present.certificates.iter().find(|file| file.path == old.path).is_none_or(|file| {
             let is_renewed = old.key.is_some() && is_successor(&file.pem, old, &cas, now);
             file.ownership != old.ownership || !(is_renewed || has_same_certificates(&file.pem, &old.pem))
         })
     };
-    let keys = proven.keys.iter().filter(|old| !present.keys.contains(old)).map(|old| old.path.clone());
-    let own = proven.certificates.iter().filter(|old| !crate::shared::certificates::is_system_bundle(&old.path));
+    let keys = known_good.keys.iter().filter(|old| !present.keys.contains(old)).map(|old| old.path.clone());
+    let own = known_good.certificates.iter().filter(|old| !crate::shared::certificates::is_system_bundle(&old.path));
     own.filter(has_changed).map(|old| old.path.clone()).chain(keys).collect()
 }

@@ -94,7 +94,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertChangeParams) -> R
     let inputs = Inputs {
         context: &context,
         members: &members,
-        sets: planner.clusters.proven_sets(&record).await?,
+        sets: planner.clusters.known_good_sets(&record).await?,
         variables: Box::pin(host::variables(&members)).await,
         last_known: planner.clusters.last_known_members(&record.id),
         pki: planner.secrets.pki(&record.id).await.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! The files that a member starts with, as `proven` keeps them and a revert puts them back.
+//! The files that a member starts with, as `known_good` keeps them and a revert puts them back.
 
 mod stored;
 
@@ -43,10 +43,11 @@ pub struct FileSet {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProvenSet {
+pub struct KnownGoodSet {
     pub files: FileSet,
     /// When the member was last seen to work with these files.
-    pub proven_at: Timestamp,
+    #[serde(rename = "proven_at")]
+    pub worked_at: Timestamp,
     /// The version of etcd that worked with these files.
     pub version: Version,
     /// The names of systemd's host-wide variables and settings at the last start with these files, if they were read.

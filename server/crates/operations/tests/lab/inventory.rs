@@ -13,7 +13,7 @@ use quorate_domain::{
 };
 use quorate_etcd::{Access, GuardedTxn, MemberClient, Range, RangeEnd};
 use quorate_keys::revert::KeyChanges;
-use quorate_operations::diagnosis::proven::ProvenSet;
+use quorate_operations::diagnosis::known_good::KnownGoodSet;
 use quorate_operations::plan::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
 use quorate_operations::planner::{
     ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
@@ -40,7 +40,7 @@ pub struct FakeInventory {
     pub members: Vec<MemberView>,
     pub snapshot: Mutex<Option<(Snapshot, PathBuf)>>,
     pub tasks: Mutex<Vec<HostTask>>,
-    pub proven: Mutex<BTreeMap<String, Vec<ProvenSet>>>,
+    pub known_good: Mutex<BTreeMap<String, Vec<KnownGoodSet>>>,
     pub planner: Mutex<Option<Planner>>,
     /// Content checks wait while this is true.
     pub content_checks_blocked: watch::Sender<bool>,
@@ -117,8 +117,11 @@ impl ClusterStore for FakeInventory {
         record.token = token.unwrap_or_else(|| record.token.clone());
         Ok(())
     }
-    async fn proven_sets(&self, _cluster: &ClusterRecord) -> Result<BTreeMap<String, Vec<ProvenSet>>, StoreError> {
-        Ok(locked(&self.proven).clone())
+    async fn known_good_sets(
+        &self,
+        _cluster: &ClusterRecord,
+    ) -> Result<BTreeMap<String, Vec<KnownGoodSet>>, StoreError> {
+        Ok(locked(&self.known_good).clone())
     }
     async fn revision_samples(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         Ok(Vec::new())

@@ -9,7 +9,7 @@
 
 use crate::auth::second_factors;
 use crate::backups::folders;
-use crate::clusters::{expected, proven};
+use crate::clusters::{expected, known_good};
 use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
 use crate::database::tx::{Query, RowReader};
@@ -149,7 +149,7 @@ macro_rules! table {
 
 const ENCRYPTED_TABLES: [EncryptedTable; 11] = [
     table!("encrypted_expected_states", "cluster", |row| Ok((row.cell("cluster")?, expected::PURPOSE.into()))),
-    table!("proven_files", "cluster", |row| Ok((row.cell("cluster")?, proven::PURPOSE.into()))),
+    table!("proven_files", "cluster", |row| Ok((row.cell("cluster")?, known_good::PURPOSE.into()))),
     table!("operation_plans", "operation", |row| Ok((row.cell("operation")?, private_plans::PURPOSE.into()))),
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),

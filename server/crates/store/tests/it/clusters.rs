@@ -203,17 +203,17 @@ async fn events_are_stored_in_order_unless_their_cluster_does_not_exist() {
 }
 
 #[tokio::test]
-async fn proven_files_are_encrypted_and_end_with_their_cluster() {
+async fn known_good_files_are_encrypted_and_end_with_their_cluster() {
     let (f, demo) = (Fixture::new().await, cluster("demo", &[]));
     f.commit(async |tx| tx.insert_cluster(&demo).await).await;
-    f.commit(async |tx| tx.set_proven_files(&demo.id, &"password: s3cret").await).await;
-    assert_eq!(f.store.proven_files::<String>(&demo.id).await.unwrap(), "password: s3cret");
+    f.commit(async |tx| tx.set_known_good_files(&demo.id, &"password: s3cret").await).await;
+    assert_eq!(f.store.known_good_files::<String>(&demo.id).await.unwrap(), "password: s3cret");
 
     let query = sqlx::query_scalar::<_, Vec<u8>>("SELECT sealed FROM proven_files");
     assert!(!String::from_utf8_lossy(&query.fetch_one(&mut f.raw().await).await.unwrap()).contains("s3cret"));
 
     f.commit(async |tx| tx.delete_cluster(&demo.id).await).await;
     // An inspection can end after the removal.
-    f.commit(async |tx| tx.set_proven_files(&demo.id, &"late").await).await;
-    assert_eq!(f.store.proven_files::<String>(&demo.id).await.unwrap(), "");
+    f.commit(async |tx| tx.set_known_good_files(&demo.id, &"late").await).await;
+    assert_eq!(f.store.known_good_files::<String>(&demo.id).await.unwrap(), "");
 }

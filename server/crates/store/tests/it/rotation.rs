@@ -15,7 +15,7 @@ async fn rotation_reencrypts_every_value_in_every_table() {
     let mut tx = f.store.begin().await.unwrap();
     let demo = cluster("demo", &[]);
     tx.insert_cluster(&demo).await.unwrap();
-    tx.set_proven_files(&demo.id, &"a file").await.unwrap();
+    tx.set_known_good_files(&demo.id, &"a file").await.unwrap();
     tx.put_secret(&secret, "test", &SecretString::from("a secret"), Timestamp(1)).await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     assert!(tx.put_unconfirmed_second_factor(&anna.id, &SecretString::from("JBSWY3DPEHPK3PXP")).await.unwrap());
@@ -54,6 +54,6 @@ async fn rotation_reencrypts_every_value_in_every_table() {
     assert_eq!(store.private_ssh_key(&key.id).await.unwrap().unwrap().expose_secret(), "a private key");
     assert_eq!(store.encrypted_setting("name").await.unwrap().unwrap().expose_secret(), "a setting");
     assert_eq!(store.second_factor(&anna.id).await.unwrap().unwrap().key.expose_secret(), "JBSWY3DPEHPK3PXP");
-    assert_eq!(store.proven_files::<String>(&demo.id).await.unwrap(), "a file");
+    assert_eq!(store.known_good_files::<String>(&demo.id).await.unwrap(), "a file");
     assert_eq!(store.key_file_part(&file, 39).await.unwrap().expose_secret(), "part 39");
 }

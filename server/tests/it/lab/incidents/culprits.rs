@@ -179,7 +179,7 @@ incidents! {
 
 async fn run_incident(incident: Incident) {
     let cluster = LabCluster::adopt_with_test_key(incident.layout).await;
-    // The files before the setup are proven.
+    // The files before the setup are known-good.
     cluster.diagnose().await;
     for host in (0..3).filter(|_| !incident.setup.is_empty()) {
         cluster.exec(host, &format!("{SCRIPT_PRELUDE}{}; systemctl restart etcd", incident.setup)).await;

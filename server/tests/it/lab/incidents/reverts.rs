@@ -12,7 +12,7 @@ const MAIN_PID: &str = "systemctl show --property=MainPID --value etcd";
 const DROP_IN: &str = "/etc/systemd/system/etcd.service.d/test.conf";
 
 impl LabCluster {
-    async fn with_proven_files(layout: &str) -> Self {
+    async fn with_known_good_files(layout: &str) -> Self {
         let cluster = Self::adopt_with_test_key(layout).await;
         cluster.prove_files().await;
         cluster
@@ -40,7 +40,7 @@ impl LabCluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_yaml_on_all_members_is_reverted_without_any_answer() {
-    let cluster = LabCluster::with_proven_files(YAML_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(YAML_LAYOUT).await;
     let original = cluster.run_script(1, "cat $conf").await;
     let faults = ["echo 'auto-compaction-retention: 8' >>$conf", "echo 'not: [yaml' >>$conf", "rm $conf"];
     for (host, fault) in faults.into_iter().enumerate() {
@@ -62,7 +62,7 @@ async fn bad_yaml_on_all_members_is_reverted_without_any_answer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_runs_with_the_packages_default_file_returns_to_its_data() {
-    let cluster = LabCluster::with_proven_files("rpm").await;
+    let cluster = LabCluster::with_known_good_files("rpm").await;
     let default = r#"printf '%s\n' ETCD_NAME=default ETCD_DATA_DIR=/var/lib/etcd/empty DSN=s3cret >$conf
         systemctl restart etcd"#;
     cluster.run_script(1, default).await;
@@ -95,7 +95,7 @@ async fn member_that_runs_with_the_packages_default_file_returns_to_its_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drop_in_of_running_members_is_removed_in_turn_and_returns_with_a_rollback() {
-    let cluster = LabCluster::with_proven_files(CURRENT_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(CURRENT_LAYOUT).await;
     let (app, leader) = (&cluster.env.app, cluster.leader_index().await);
     let followers = Vec::from_iter((0..3).filter(|host| *host != leader));
     for host in &followers {
@@ -126,7 +126,7 @@ async fn drop_in_of_running_members_is_removed_in_turn_and_returns_with_a_rollba
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unapplied_change_needs_no_restart_and_a_later_edit_needs_a_new_review() {
-    let cluster = LabCluster::with_proven_files(YAML_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(YAML_LAYOUT).await;
     let pid = cluster.exec(1, MAIN_PID).await;
     cluster.run_script(1, "drop_in ExecStartPre=/opt/missing; chmod 600 $conf").await;
     let plan = cluster.plan("revert_change", cluster.params()).await;
@@ -145,7 +145,7 @@ async fn unapplied_change_needs_no_restart_and_a_later_edit_needs_a_new_review()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_host_wide_variable_is_cancelled_only_for_etcd() {
-    let cluster = LabCluster::with_proven_files(YAML_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(YAML_LAYOUT).await;
     cluster.run_script(1, "systemctl set-environment GOMEMLIMIT=plenty; restart").await;
     cluster.wait_for_voters(2, 3).await;
 
@@ -155,7 +155,7 @@ async fn new_host_wide_variable_is_cancelled_only_for_etcd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_tls_directory_gets_its_mode_back_and_a_second_revert_changes_nothing() {
-    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(TLS_LAYOUT).await;
     let list = "stat -c '%n %U %G %a' /etc/etcd/tls /etc/etcd/tls/*";
     let before = cluster.run_script(1, list).await;
     cluster.run_script(1, "chown -R root:root /etc/etcd/tls; chmod -R go-rwx /etc/etcd/tls; restart").await;
@@ -169,7 +169,7 @@ async fn closed_tls_directory_gets_its_mode_back_and_a_second_revert_changes_not
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_ca_is_replaced_by_the_clusters_ca_and_a_new_certificate() {
-    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(TLS_LAYOUT).await;
     let fault = r#"cd /etc/etcd/tls
         new() { openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 9 "$@" 2>/dev/null; }
         new -subj /CN=other -out ca.pem -keyout /root/other.key
@@ -188,7 +188,7 @@ async fn foreign_ca_is_replaced_by_the_clusters_ca_and_a_new_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revert_beside_a_waiting_ca_rotation_keeps_the_next_ca() {
-    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(TLS_LAYOUT).await;
     let rotation = cluster.env.app.run_until("waiting", "rotate_ca", cluster.params()).await;
     let trust = cluster.exec(1, "cat /etc/etcd/tls/ca.pem").await;
     cluster.run_script(1, "drop_in ExecStartPre=/opt/missing; restart").await;
@@ -202,7 +202,7 @@ async fn revert_beside_a_waiting_ca_rotation_keeps_the_next_ca() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_client_tls_returns_and_a_second_revert_does_not_remove_it_again() {
-    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(TLS_LAYOUT).await;
     let original = cluster.run_script(1, "cat $conf").await;
     let fault = "sed -i -E '/client.urls/Is/https:/http:/g' $conf; restart";
     cluster.run_script(1, fault).await;
@@ -218,7 +218,7 @@ async fn removed_client_tls_returns_and_a_second_revert_does_not_remove_it_again
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_revert_of_a_hardening_needs_acceptance() {
-    let cluster = LabCluster::with_proven_files(TLS_LAYOUT).await;
+    let cluster = LabCluster::with_known_good_files(TLS_LAYOUT).await;
     let original = cluster.run_script(1, "cat $conf").await;
     cluster.run_script(1, "echo ETCD_TLS_MIN_VERSION=TLS1.3 >>$conf; echo ETCD_HOST_WHITELIST=db1 >>$conf").await;
 

@@ -23,7 +23,8 @@ pub struct Reversion {
     pub has_tls: bool,
     pub has_config: bool,
     /// Whether the member has never been seen to work with its present files.
-    pub is_unproven: bool,
+    #[serde(rename = "is_unproven")]
+    pub has_never_worked: bool,
     /// Whether the same change was reverted before.
     pub has_returned: bool,
     /// Whether the change turns off the v2 API, although clients kept keys there.

@@ -2,7 +2,7 @@
 
 use super::authority_facts;
 use crate::diagnosis::InspectedMember;
-use crate::diagnosis::proven::FileSet;
+use crate::diagnosis::known_good::FileSet;
 use crate::plan::config::MemberConfig;
 use quorate_domain::Timestamp;
 use quorate_domain::etcd::settings::Settings;
@@ -55,11 +55,11 @@ pub(super) fn with_known_settings(earlier: &Settings, process: &EtcdProcess) -> 
     earlier.clone().into_iter().chain(process.settings.clone()).collect()
 }
 
-/// Describes each way in which `member` would admit more with the configuration `after` and the files of `proven`.
+/// Describes each way in which `member` would admit more with the configuration `after` and the files of `known_good`.
 pub(crate) fn widened_access(
     member: &InspectedMember,
     members: &[InspectedMember],
-    (after, proven): (&MemberConfig, &FileSet),
+    (after, known_good): (&MemberConfig, &FileSet),
     cas: &CaFiles,
     now: Timestamp,
 ) -> Vec<String> {
@@ -82,7 +82,7 @@ pub(crate) fn widened_access(
     widened.extend(cas.trusted_again([present.unwrap_or(after), after], &peers, now));
 
     for key in own.keys.iter().filter(|key| key.ownership.mode & WORLD_READABLE == 0) {
-        if proven.keys.iter().any(|old| old.path == key.path && old.ownership.mode & WORLD_READABLE != 0) {
+        if known_good.keys.iter().any(|old| old.path == key.path && old.ownership.mode & WORLD_READABLE != 0) {
             widened.push(format!("every user of the host could read {}", key.path));
         }
     }
@@ -92,7 +92,7 @@ pub(crate) fn widened_access(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::diagnosis::proven::CertificateFile;
+    use crate::diagnosis::known_good::CertificateFile;
     use crate::diagnosis::sample::stopped_members;
     use crate::plan::steps::files::Ownership;
     use quorate_pki::Authority;

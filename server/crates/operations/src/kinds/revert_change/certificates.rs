@@ -2,7 +2,7 @@
 
 use super::Refusal;
 use super::host::ask;
-use crate::diagnosis::proven::{CertificateFile, FileSet};
+use crate::diagnosis::known_good::{CertificateFile, FileSet};
 use crate::diagnosis::revert::{CaFiles, authorities, authority_facts, has_same_certificates, is_successor};
 use crate::plan::config::MemberConfig;
 use crate::plan::effect::{Action, Issuer, PkiWork, Run};
@@ -58,7 +58,7 @@ pub(super) struct TlsRevert {
 pub(super) struct TlsCase<'a> {
     pub host: &'a Host,
     pub member: &'a str,
-    pub proven: &'a FileSet,
+    pub known_good: &'a FileSet,
     /// See [`crate::diagnosis::revert::blocking_directories`].
     pub directories: Vec<(&'a String, &'a Ownership, &'a Ownership)>,
     /// The reverted configuration.
@@ -79,14 +79,14 @@ impl TlsCase<'_> {
             .filter_map(|name| config.path(name))
             .filter(|path| !path.starts_with("/run/credentials/"))
             .collect();
-        let proven: Vec<&CertificateFile> =
-            self.proven.certificates.iter().filter(|old| used.contains(&old.path)).collect();
-        if proven.is_empty() {
+        let known_good: Vec<&CertificateFile> =
+            self.known_good.certificates.iter().filter(|old| used.contains(&old.path)).collect();
+        if known_good.is_empty() {
             return Ok(TlsRevert::default());
         }
 
         let paths: Vec<&str> =
-            proven.iter().flat_map(|old| old.key.iter().chain([&old.path])).map(String::as_str).collect();
+            known_good.iter().flat_map(|old| old.key.iter().chain([&old.path])).map(String::as_str).collect();
         let output = ask(self.host, &[&["tls"][..], &paths].concat()).await?;
         let fields: Vec<&str> = output.split('\0').collect();
         let found = fields.as_chunks::<4>().0.iter().map(PresentFile::parse);
@@ -100,7 +100,7 @@ impl TlsCase<'_> {
         let mut revert =
             TlsRevert { watched: paths.iter().map(|path| (*path).into()).collect(), ..TlsRevert::default() };
         let mut trust = TlsFiles::default();
-        for old in proven.iter().filter(|old| old.key.is_none()) {
+        for old in known_good.iter().filter(|old| old.key.is_none()) {
             let now = file(&old.path)?;
             let mut pem = &old.pem;
             match authority_facts(pem, peers_if("peer-trusted-ca-file", old), self.now).check_authority() {
@@ -129,7 +129,7 @@ impl TlsCase<'_> {
             trust.trust.push(TrustedCaFile { sides: Vec::new(), path, ownership, pem: pem.clone(), cas: Vec::new() });
         }
 
-        for old in &proven {
+        for old in &known_good {
             let Some(key) = &old.key else { continue };
             let files = [file(&old.path)?, file(key)?];
             self.revert_pair(&mut revert, old, files, peers_if("peer-cert-file", old), &trust).await?;
@@ -177,10 +177,10 @@ impl TlsCase<'_> {
         let rsa = self.config.needs_rsa_key();
         let issuer = certificates::issuer(self.pki, self.member, &info.names, verifiers, rsa, self.now).ok();
 
-        let proven = self.facts(&old.pem, key, peers, is_unchanged).await?;
-        let facts = KeyPairFacts { proven, replacement, holds_key: now.has_key, can_issue: issuer.is_some() };
+        let known_good = self.facts(&old.pem, key, peers, is_unchanged).await?;
+        let facts = KeyPairFacts { known_good, replacement, holds_key: now.has_key, can_issue: issuer.is_some() };
         let old_key =
-            self.proven.keys.iter().find(|file| Some(&file.path) == old.key.as_ref() && file.path != old.path);
+            self.known_good.keys.iter().find(|file| Some(&file.path) == old.key.as_ref() && file.path != old.path);
         match (facts.choice()?, issuer) {
             (CertificateChoice::Issue, Some(issuer)) => {
                 let key_ownership = old_key.map_or(&old.ownership, |file| &file.ownership);
@@ -193,7 +193,7 @@ impl TlsCase<'_> {
                 revert.kept.push((old.path.clone(), Reason::Certificate));
                 return Ok(());
             }
-            (CertificateChoice::Proven, _) if !is_unchanged => self.restore(revert, now, old),
+            (CertificateChoice::KnownGood, _) if !is_unchanged => self.restore(revert, now, old),
             (choice, _) => {
                 revert
                     .kept

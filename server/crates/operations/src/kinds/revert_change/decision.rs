@@ -5,7 +5,7 @@ use super::host::{self, ask};
 use super::quorum::Roles;
 use super::{Refusal, Revert, marker_name};
 use crate::diagnosis::InspectedMember;
-use crate::diagnosis::proven::{FileSet, ProvenSet, revert_target};
+use crate::diagnosis::known_good::{FileSet, KnownGoodSet, revert_target};
 use crate::diagnosis::reversions::lacks_binary;
 use crate::diagnosis::revert::{self, CaFiles, Reverted};
 use crate::error::CallError;
@@ -38,7 +38,7 @@ const SAME_CHANGE_MILLIS: u64 = 24 * 3_600_000;
 pub(super) struct Inputs<'a> {
     pub context: &'a PlanningContext,
     pub members: &'a [InspectedMember],
-    pub sets: BTreeMap<String, Vec<ProvenSet>>,
+    pub sets: BTreeMap<String, Vec<KnownGoodSet>>,
     /// The names of the host-wide variables on each member's host.
     pub variables: BTreeMap<String, Vec<String>>,
     pub last_known: Vec<MemberView>,
@@ -58,7 +58,7 @@ pub(super) struct Decision {
 
 #[derive(Clone, Copy)]
 struct Target<'a> {
-    set: &'a ProvenSet,
+    set: &'a KnownGoodSet,
     /// Whether the member has not worked with any other files since.
     is_latest: bool,
 }
@@ -70,7 +70,7 @@ struct Found<'a> {
     present: Option<&'a MemberConfig>,
     /// `None` for a member that is not reverted.
     revert: Option<(Target<'a>, Reversal)>,
-    /// The directories of the proven files, or else of the present ones.
+    /// The directories of the known-good files, or else of the present ones.
     directories: Directories,
     data: Option<StoredData>,
     /// The data that the member uses instead.
@@ -148,10 +148,10 @@ impl Inputs<'_> {
         }
 
         // Every member has some earlier change, which nobody wants reverted along with the latest.
-        let rank = |target: &Target| (target.is_latest, target.set.proven_at);
+        let rank = |target: &Target| (target.is_latest, target.set.worked_at);
         if let Some((is_latest, at)) = targets.values().map(rank).max().filter(|_| named.is_empty()) {
             targets.retain(|_, target| {
-                target.is_latest || (!is_latest && at.since(target.set.proven_at) < SAME_CHANGE_MILLIS)
+                target.is_latest || (!is_latest && at.since(target.set.worked_at) < SAME_CHANGE_MILLIS)
             });
         }
         // A change that has worked, and that only some members can give up, is reverted only by name.
@@ -176,7 +176,7 @@ impl Inputs<'_> {
         Some(Target { set, is_latest: std::ptr::eq(set, latest) })
     }
 
-    fn new_variables(&self, member: &InspectedMember, set: &ProvenSet) -> Vec<String> {
+    fn new_variables(&self, member: &InspectedMember, set: &KnownGoodSet) -> Vec<String> {
         let names = self.variables.get(&member.record.name).into_iter().flatten();
         rule::new_variables(set.host_variables.as_ref(), names.map(String::as_str))
     }
@@ -206,7 +206,9 @@ impl Inputs<'_> {
             }
             None => None,
         };
-        let Some(config) = revert.as_ref().map(|(_, reversal)| &reversal.proven).or(present) else { return Ok(None) };
+        let Some(config) = revert.as_ref().map(|(_, reversal)| &reversal.known_good).or(present) else {
+            return Ok(None);
+        };
 
         let (directories, pid) = (Directories::of(config), process.pid);
         let is_open = host::is_open(host, &directories, pid).await?;
@@ -310,7 +312,7 @@ impl Inputs<'_> {
         let listed = listed.or_else(|| members.iter().find(|listed| listed.name == record.name));
         let (choice, data) = self.newest_data(one, cluster)?;
         let facts = SettingFacts {
-            proven: &set.files.settings,
+            known_good: &set.files.settings,
             present: one.present.map(MemberConfig::settings),
             // The member list repeats the client URLs of the last start, even wrong ones.
             member: &Listed {
@@ -328,8 +330,11 @@ impl Inputs<'_> {
 
         // The directories can also depend on the name, the working directory and the unit's mounts.
         let directories = Directories::of(&config);
-        let expected =
-            if choice == DataChoice::Proven { Some(one.directories.clone()) } else { one.present.map(Directories::of) };
+        let expected = if choice == DataChoice::KnownGood {
+            Some(one.directories.clone())
+        } else {
+            one.present.map(Directories::of)
+        };
         if expected.as_ref() != Some(&directories) {
             return Err(Reason::DataMoved.into());
         }
@@ -341,12 +346,12 @@ impl Inputs<'_> {
             return Err(Reason::Binary.into());
         }
 
-        let (proven, pki, now) = (&set.files, &self.pki, self.now);
-        let directories = revert::blocking_directories(one.member, proven);
+        let (known_good, pki, now) = (&set.files, &self.pki, self.now);
+        let directories = revert::blocking_directories(one.member, known_good);
         let tls = TlsCase {
             host: one.host,
             member: &record.name,
-            proven,
+            known_good,
             directories,
             config: &config,
             peers,
@@ -369,7 +374,7 @@ impl Inputs<'_> {
         }
 
         let mut checks = self.checks(one, set, choice, &paths).await?;
-        checks.extend(self.access_check(one.member, &config, proven, tls.cas));
+        checks.extend(self.access_check(one.member, &config, known_good, tls.cas));
         let mut watched = reversal.watched_paths();
         watched.extend(tls.watched);
         Ok(Revert {
@@ -389,12 +394,12 @@ impl Inputs<'_> {
         &self,
         member: &InspectedMember,
         after: &MemberConfig,
-        proven: &FileSet,
+        known_good: &FileSet,
         mut cas: CaFiles,
     ) -> Option<Check> {
         // The present settings can name other CA files than the earlier ones.
         cas.present.extend(FileSet::of(member).iter().flat_map(CaFiles::of));
-        let widened = revert::widened_access(member, self.members, (after, proven), &cas, self.now);
+        let widened = revert::widened_access(member, self.members, (after, known_good), &cas, self.now);
         let message = format!("the revert would widen access: {}", widened.join("; "));
         let advice = "Correct the files on the host instead, and keep these restrictions";
         (!widened.is_empty()).then(|| WIDER_ACCESS.failure(&member.record.name, message, advice))
@@ -403,7 +408,7 @@ impl Inputs<'_> {
     async fn checks(
         &self,
         one: &Found<'_>,
-        set: &ProvenSet,
+        set: &KnownGoodSet,
         choice: DataChoice,
         paths: &[String],
     ) -> Result<Vec<Check>, CallError> {
@@ -420,7 +425,7 @@ impl Inputs<'_> {
             && Some(&set.files) != files.as_ref()
         {
             let reverted_at = host_time(one.member, &ask(one.host, &["last-revert", &root, &marker]).await?);
-            if reverted_at > set.proven_at {
+            if reverted_at > set.worked_at {
                 let message = "its present files are the result of a revert, and have worked";
                 checks.push(REPEATED_REVERT.failure(name, message, "A revert goes back only one step"));
                 return Ok(checks);
@@ -458,7 +463,7 @@ fn host_time(member: &InspectedMember, seconds: &str) -> Timestamp {
 /// Whether the process started before the member last worked with the files of `target`.
 fn predates_change(member: &InspectedMember, target: Target<'_>) -> bool {
     let started = member.inspection.process().and_then(|process| process.start.as_ref()).map(|(_, started)| *started);
-    target.is_latest && started.is_some_and(|started| started <= target.set.proven_at)
+    target.is_latest && started.is_some_and(|started| started <= target.set.worked_at)
 }
 
 /// The files that a member will run with after the revert, unless it works with its present ones.

@@ -3,18 +3,18 @@ use crate::diagnosis::sample::stopped_members;
 use crate::plan::config::Reversal;
 use crate::shared::membership::sample;
 
-const PROVEN: &str = "name: a\ndata-dir: /var/lib/etcd\n";
+const KNOWN_GOOD: &str = "name: a\ndata-dir: /var/lib/etcd\n";
 
 fn revert(name: &str, restart: Restart) -> Revert {
-    let present = MemberConfig::from_yaml(&format!("{PROVEN}snapshot-count: 1\n"));
-    let reversal = Reversal::of(&present, MemberConfig::from_yaml(PROVEN).files()).unwrap();
+    let present = MemberConfig::from_yaml(&format!("{KNOWN_GOOD}snapshot-count: 1\n"));
+    let reversal = Reversal::of(&present, MemberConfig::from_yaml(KNOWN_GOOD).files()).unwrap();
     Revert {
         name: name.into(),
-        files: reversal.write(&reversal.proven, "tok"),
+        files: reversal.write(&reversal.known_good, "tok"),
         unchanged_guard: Effect::Guard { condition: Condition::exists("/etc"), otherwise: "edited".into() }.into(),
-        paths: reversal.changed_files(&reversal.proven).iter().map(|file| file.path.clone()).collect(),
-        settings: crate::diagnosis::revert::changed_settings(&present, &reversal.proven),
-        config: reversal.proven,
+        paths: reversal.changed_files(&reversal.known_good).iter().map(|file| file.path.clone()).collect(),
+        settings: crate::diagnosis::revert::changed_settings(&present, &reversal.known_good),
+        config: reversal.known_good,
         kept: Vec::new(),
         restart,
         checks: Vec::new(),

@@ -1,4 +1,4 @@
-//! Pairs a member's proven files with the files that are in their places now. The present files are never resolved, so
+//! Pairs a member's known-good files with the files that are in their places now. The present files are never resolved, so
 //! they can be invalid or missing.
 
 #[cfg(test)]
@@ -20,21 +20,21 @@ const UNIT_DIRECTORIES: [&str; 4] =
 const GENERATED: &str = "/run/systemd/generator";
 
 pub(crate) struct Reversal {
-    /// The proven files on today's host, with the present form of those that must stay.
-    pub proven: MemberConfig,
-    /// The present files that `proven` replaces, or would load although it lacks them.
+    /// The known-good files on today's host, with the present form of those that must stay.
+    pub known_good: MemberConfig,
+    /// The present files that `known_good` replaces, or would load although it lacks them.
     pub present: Vec<ConfigFile>,
     pub kept: Vec<(String, Reason)>,
 }
 
 #[quorate_macros::boxed_futures]
 impl Reversal {
-    pub async fn read(host: &Host, layout: &Layout, proven: &[ConfigFile]) -> Result<Self, ReadError> {
+    pub async fn read(host: &Host, layout: &Layout, known_good: &[ConfigFile]) -> Result<Self, ReadError> {
         let mut context = Context { image_settings: layout.image_settings.clone(), ..Context::default() };
         if layout.is_static_pod() {
             return match Box::pin(read::read_manifest(host)).await? {
                 (_, Some(other)) => Err(read::second_manifest_error(&other)),
-                (file, None) => Self::new("", proven, file.as_slice(), context).map_err(ReadError::Files),
+                (file, None) => Self::new("", known_good, file.as_slice(), context).map_err(ReadError::Files),
             };
         }
 
@@ -43,35 +43,35 @@ impl Reversal {
             context.compose.clone_from(&layout.container);
         } else {
             (found, _, context) = Box::pin(read::read_unit_files(host, &layout.unit, "", context)).await?;
-            context.wrapper_script = Box::pin(read::read_wrapper_script(host, proven)).await?;
+            context.wrapper_script = Box::pin(read::read_wrapper_script(host, known_good)).await?;
         }
         let mut arguments = vec!["paths"];
-        arguments.extend(proven.iter().map(|file| file.loaded_as.as_str()));
+        arguments.extend(known_good.iter().map(|file| file.loaded_as.as_str()));
         found.extend(read::parse(&read::run(host, &arguments).await?, FileRole::Environment));
 
-        // Only the proven files say where a new environment file would be loaded from.
-        let draft = Self::new(&layout.unit, proven, &found, context.clone()).map_err(ReadError::Files)?;
-        for pattern in draft.proven.context.matches.keys() {
+        // Only the known-good files say where a new environment file would be loaded from.
+        let draft = Self::new(&layout.unit, known_good, &found, context.clone()).map_err(ReadError::Files)?;
+        for pattern in draft.known_good.context.matches.keys() {
             found.extend(read::parse(&read::run(host, &["pattern", pattern]).await?, FileRole::Environment));
         }
-        let reversal = Self::new(&layout.unit, proven, &found, context).map_err(ReadError::Files)?;
-        Ok(Self { proven: Box::pin(reversal.proven.with_resolved_volumes(host)).await?, ..reversal })
+        let reversal = Self::new(&layout.unit, known_good, &found, context).map_err(ReadError::Files)?;
+        Ok(Self { known_good: Box::pin(reversal.known_good.with_resolved_volumes(host)).await?, ..reversal })
     }
 
     /// Takes a file that `present` does not load for a missing one.
-    pub fn of(present: &MemberConfig, proven: &[ConfigFile]) -> Result<Self, String> {
-        Self::new(&present.unit, proven, &present.files, present.context.clone())
+    pub fn of(present: &MemberConfig, known_good: &[ConfigFile]) -> Result<Self, String> {
+        Self::new(&present.unit, known_good, &present.files, present.context.clone())
     }
 
-    fn new(unit: &str, proven: &[ConfigFile], found: &[ConfigFile], mut context: Context) -> Result<Self, String> {
+    fn new(unit: &str, known_good: &[ConfigFile], found: &[ConfigFile], mut context: Context) -> Result<Self, String> {
         let (mut files, mut present, mut kept) = (Vec::new(), Vec::<ConfigFile>::new(), Vec::new());
         let service = context.compose.as_ref().map(|container| container.name.clone());
         let scope = |old: Option<&ConfigFile>, now: &ConfigFile| match &service {
-            Some(service) => compose_scope(service, proven, old, now),
+            Some(service) => compose_scope(service, known_good, old, now),
             None => unit_scope(unit, now),
         };
 
-        for old in proven {
+        for old in known_good {
             let Some(now) = found.iter().find(|now| now.loaded_as == old.loaded_as) else {
                 let path = if old.role == FileRole::Manifest { MANIFEST } else { &old.loaded_as };
                 if scope(Some(old), old) == FileScope::Member {
@@ -92,7 +92,7 @@ impl Reversal {
             present.push(now);
         }
 
-        let is_new = |now: &&ConfigFile| proven.iter().all(|old| old.loaded_as != now.loaded_as);
+        let is_new = |now: &&ConfigFile| known_good.iter().all(|old| old.loaded_as != now.loaded_as);
         context.matches.clear();
         let draft = resolve_among(unit, &files, &mut context)?;
         for now in found.iter().filter(is_new) {
@@ -116,7 +116,7 @@ impl Reversal {
         }
 
         context.matches.clear();
-        Ok(Self { proven: resolve_among(unit, &files, &mut context)?, present, kept })
+        Ok(Self { known_good: resolve_among(unit, &files, &mut context)?, present, kept })
     }
 
     /// The present files that `after` changes or removes, and the files that it creates.
@@ -130,16 +130,16 @@ impl Reversal {
 
     /// The paths and patterns at which an edit would outdate this reversal.
     pub fn watched_paths(&self) -> BTreeSet<String> {
-        let files = self.proven.files.iter().chain(&self.present).filter(|file| !file.path.starts_with(GENERATED));
+        let files = self.known_good.files.iter().chain(&self.present).filter(|file| !file.path.starts_with(GENERATED));
         // The pending copy of a manifest exists only between an edit and a restart.
         let path = |file: &ConfigFile| match file.role {
             FileRole::Manifest => file.path.clone(),
             _ => file.loaded_as.clone(),
         };
         let mut paths: BTreeSet<String> = files.map(path).collect();
-        paths.extend(self.proven.context.matches.keys().cloned());
+        paths.extend(self.known_good.context.matches.keys().cloned());
 
-        let unit = &self.proven.unit;
+        let unit = &self.known_good.unit;
         for directory in UNIT_DIRECTORIES.iter().filter(|_| !unit.is_empty()) {
             paths.extend([format!("{directory}/{unit}"), format!("{directory}/{unit}.d/*.conf")]);
         }
@@ -199,7 +199,7 @@ fn unit_scope(unit: &str, file: &ConfigFile) -> FileScope {
     }
 }
 
-fn compose_scope(service: &str, proven: &[ConfigFile], old: Option<&ConfigFile>, now: &ConfigFile) -> FileScope {
+fn compose_scope(service: &str, known_good: &[ConfigFile], old: Option<&ConfigFile>, now: &ConfigFile) -> FileScope {
     let has_other_services = |file: &ConfigFile| {
         let document = yaml_serde::from_str::<serde_json::Value>(&file.text).unwrap_or_default();
         file.role == FileRole::Compose
@@ -209,7 +209,7 @@ fn compose_scope(service: &str, proven: &[ConfigFile], old: Option<&ConfigFile>,
         FileRole::Compose => old.is_none_or(|old| other_lines(&old.text, service) != other_lines(&now.text, service)),
         _ => now.name() == ".env",
     };
-    let is_shared = affects_others && proven.iter().chain([now]).any(has_other_services);
+    let is_shared = affects_others && known_good.iter().chain([now]).any(has_other_services);
     if is_shared { FileScope::Shared } else { FileScope::Member }
 }
 

@@ -8,7 +8,7 @@ use quorate_domain::names::split_url;
 use serde::{Deserialize, Serialize};
 
 /// The member has not been healthy with the change.
-const UNPROVEN: i32 = 100;
+const NEVER_WORKED: i32 = 100;
 const DIFFERS_FROM_PEERS: i32 = 90;
 const JUST_MADE: i32 = 80;
 const RECENT: i32 = 50;
@@ -142,7 +142,7 @@ impl Profile {
     fn rank(&self, change: &Change, now: Timestamp) -> Option<i32> {
         let rank = match change.stage {
             Stage::Pending => Some(PENDING),
-            Stage::Applied => Some(UNPROVEN),
+            Stage::Applied => Some(NEVER_WORKED),
             Stage::Worked(since) if now.since(since) < 15 * MINUTE => Some(JUST_MADE),
             Stage::Worked(since) if now.since(since) < DAY => Some(RECENT),
             Stage::Worked(_) => (self.process.is_empty() || self.started_at > change.at).then_some(BEFORE_RESTART),

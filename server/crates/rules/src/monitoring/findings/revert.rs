@@ -58,7 +58,7 @@ fn removes(reversion: &Reversion, cause: &Cause) -> bool {
 /// Whether etcd has started, or tried to, with a new change in the files that would return.
 fn has_applied_change(member: &MemberDiagnosis, reversion: &Reversion, now: Timestamp) -> bool {
     let is_new = |fact: &Difference| {
-        reversion.is_unproven || fact.is_suspect() || fact.at.is_some_and(|at| now.since(at) < SUSPECT_MILLIS)
+        reversion.has_never_worked || fact.is_suspect() || fact.at.is_some_and(|at| now.since(at) < SUSPECT_MILLIS)
     };
     let returns = |fact: &Difference| reversion.files.contains(&fact.file) || reversion.variables.contains(&fact.name);
     member.differences.facts.iter().any(|fact| !fact.is_pending && !fact.is_own && returns(fact) && is_new(fact))
@@ -71,7 +71,7 @@ fn explains_member(member: &MemberDiagnosis, now: Timestamp) -> bool {
     if member.blockers().next().is_none() {
         return is_applied && member.causes.first().is_some_and(|cause| removes(reversion, cause));
     }
-    (is_applied || reversion.is_unproven) && member.blockers().all(|cause| removes(reversion, cause))
+    (is_applied || reversion.has_never_worked) && member.blockers().all(|cause| removes(reversion, cause))
 }
 
 /// Whether `failures` show that the cluster is unwell now. Elections count for an hour, and two rollouts cause enough.
@@ -130,7 +130,7 @@ fn is_suspect(member: &MemberDiagnosis, finding: &Finding, observed: &ClusterObs
         // Other pending changes are usually intended.
         Code::PendingChange => {
             let is_risky = finding.severity > Severity::Advice && finding.cause == Some(CauseKind::PendingChange);
-            is_subject && is_risky && reversion.is_unproven && !reversion.settings.is_empty()
+            is_subject && is_risky && reversion.has_never_worked && !reversion.settings.is_empty()
         }
         Code::V2ApiDisabled => reversion.breaks_v2_clients,
         // No file brings back data or a password.

@@ -1,4 +1,4 @@
-//! Decides which parts of a member's proven files may return, and how the member takes them up.
+//! Decides which parts of a member's known-good files may return, and how the member takes them up.
 //!
 //! Whatever no function here holds back returns: timeouts, limits, listeners, logging, variables, unit directives,
 //! owners and modes. Data, binaries, firewalls, mounts, members and users are not in those files, and never change.
@@ -26,13 +26,13 @@ pub struct Listed {
 /// Which configuration names the member's newest data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataChoice {
-    Proven,
+    KnownGood,
     Present,
 }
 
 #[derive(Clone, Copy)]
 pub struct SettingFacts<'a> {
-    pub proven: &'a Settings,
+    pub known_good: &'a Settings,
     /// `None` if the present files cannot be parsed.
     pub present: Option<&'a Settings>,
     pub member: &'a Listed,
@@ -43,7 +43,7 @@ pub struct SettingFacts<'a> {
     pub is_containerized: bool,
 }
 
-/// A setting that gets `value` instead of its proven value.
+/// A setting that gets `value` instead of its known-good value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Correction {
     pub name: String,
@@ -105,18 +105,18 @@ impl Port {
 }
 
 impl SettingFacts<'_> {
-    /// The changes that the proven settings need before they may return.
+    /// The changes that the known-good settings need before they may return.
     pub fn corrections(&self) -> Result<Vec<Correction>, Reason> {
         let mut all = self.data_directories()?;
         all.extend(self.quota()?);
         all.extend(self.urls(&PEER, &self.member.peer_urls)?);
         all.extend(self.urls(&CLIENT, &self.member.client_urls)?);
         all.extend(self.bootstrap());
-        if self.proven.get(FORCE_NEW_CLUSTER).is_some_and(|value| value != "false") {
+        if self.known_good.get(FORCE_NEW_CLUSTER).is_some_and(|value| value != "false") {
             all.push(Correction { name: FORCE_NEW_CLUSTER.into(), value: None, reason: Reason::ForceNewCluster });
         }
 
-        all.retain(|correction| self.proven.get(&correction.name) != correction.value.as_ref());
+        all.retain(|correction| self.known_good.get(&correction.name) != correction.value.as_ref());
         Ok(all)
     }
 
@@ -128,12 +128,12 @@ impl SettingFacts<'_> {
     }
 
     fn is_unchanged(&self, name: &str) -> bool {
-        self.present.is_some_and(|present| present.get(name) == self.proven.get(name))
+        self.present.is_some_and(|present| present.get(name) == self.known_good.get(name))
     }
 
     fn data_directories(&self) -> Result<Vec<Correction>, Reason> {
         match self.data {
-            DataChoice::Proven => Ok(Vec::new()),
+            DataChoice::KnownGood => Ok(Vec::new()),
             // Without its mount, the directory would be empty inside the container.
             DataChoice::Present if self.is_containerized => Err(Reason::DataMoved),
             DataChoice::Present => self.keep(&["data-dir", "wal-dir"], Reason::DataMoved),
@@ -141,15 +141,19 @@ impl SettingFacts<'_> {
     }
 
     fn quota(&self) -> Result<Vec<Correction>, Reason> {
-        let proven = quota_bytes(self.proven);
+        let known_good = quota_bytes(self.known_good);
         // An invalid or unreadable quota has never applied, and a full member is better than one that cannot start.
         let is_valid = |present: &&Settings| present.get(QUOTA).is_none_or(|value| value.parse::<i64>().is_ok());
-        let may_shrink = self.present.filter(is_valid).is_some_and(|present| quota_bytes(present) > proven);
-        if may_shrink && self.database_bytes >= proven { self.keep(&[QUOTA], Reason::Quota) } else { Ok(Vec::new()) }
+        let may_shrink = self.present.filter(is_valid).is_some_and(|present| quota_bytes(present) > known_good);
+        if may_shrink && self.database_bytes >= known_good {
+            self.keep(&[QUOTA], Reason::Quota)
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     fn urls(&self, port: &Port, listed: &[String]) -> Result<Vec<Correction>, Reason> {
-        if listed.is_empty() || port.fits(self.proven, listed) {
+        if listed.is_empty() || port.fits(self.known_good, listed) {
             return Ok(Vec::new());
         }
         if self.present.is_some_and(|present| port.fits(present, listed)) {
@@ -157,7 +161,7 @@ impl SettingFacts<'_> {
         }
 
         // Behind a name, NAT or a proxy, neither needs to fit, and only the scheme can be compared.
-        let has_scheme = port.listeners(self.proven).any(|own| has_tls(own) == has_tls(&listed[0]));
+        let has_scheme = port.listeners(self.known_good).any(|own| has_tls(own) == has_tls(&listed[0]));
         if has_scheme || self.is_unchanged(port.listen) { Ok(Vec::new()) } else { Err(Reason::Urls) }
     }
 
@@ -174,7 +178,7 @@ impl SettingFacts<'_> {
             |list: &&String| BTreeSet::from_iter(items(list)) == BTreeSet::from_iter(today.iter().map(String::as_str));
         let present = |name: &str| self.present.and_then(|present| present.get(name));
 
-        let is_outdated = self.proven.get(INITIAL_CLUSTER).is_some_and(|list| !is_current(&list));
+        let is_outdated = self.known_good.get(INITIAL_CLUSTER).is_some_and(|list| !is_current(&list));
         if is_outdated && !self.is_unchanged(INITIAL_CLUSTER) {
             let list = present(INITIAL_CLUSTER).filter(is_current).cloned().unwrap_or_else(|| today.join(","));
             return vec![correction(INITIAL_CLUSTER, &list), correction(INITIAL_STATE, "existing")];
@@ -203,13 +207,13 @@ pub struct StoredData {
 ///
 /// The revision comes first: a member that starts on an empty directory can form a new cluster with the same ID.
 pub fn newest_data<'a>(
-    proven: Option<&'a StoredData>,
+    known_good: Option<&'a StoredData>,
     present: Option<&'a StoredData>,
     cluster: &str,
     reported_index: u64,
 ) -> Result<(DataChoice, &'a StoredData), Reason> {
     // Among equals, the last one wins.
-    [(DataChoice::Present, present), (DataChoice::Proven, proven)]
+    [(DataChoice::Present, present), (DataChoice::KnownGood, known_good)]
         .into_iter()
         .filter_map(|(choice, data)| Some((choice, data.filter(|data| data.cluster == cluster)?)))
         .max_by_key(|(_, data)| (data.revision.unwrap_or(u64::MAX), data.is_open, data.index))
@@ -217,9 +221,9 @@ pub fn newest_data<'a>(
         .ok_or(Reason::NoData)
 }
 
-/// Whether leaving the `present` data for the proven directory gives up writes that etcd has acknowledged.
+/// Whether leaving the `present` data for the known-good directory gives up writes that etcd has acknowledged.
 pub fn abandons_writes(choice: DataChoice, present: &StoredData) -> bool {
-    choice == DataChoice::Proven && present.revision > Some(1)
+    choice == DataChoice::KnownGood && present.revision > Some(1)
 }
 
 /// The cluster ID and the member list in a member's data.
@@ -235,9 +239,9 @@ pub fn agreed_membership(stored: &[Membership]) -> Result<&Membership, Reason> {
     if stored.iter().all(|other| identity(other) == identity(first)) { Ok(first) } else { Err(Reason::ListsDiffer) }
 }
 
-/// Refuses another binary or image if the member has since run a newer version than `proven`.
-pub fn check_version(changes_program: bool, proven: Version, latest: Option<Version>) -> Result<(), Reason> {
-    if changes_program && latest > Some(proven) { Err(Reason::Binary) } else { Ok(()) }
+/// Refuses another binary or image if the member has since run a newer version than `known_good`.
+pub fn check_version(changes_program: bool, known_good: Version, latest: Option<Version>) -> Result<(), Reason> {
+    if changes_program && latest > Some(known_good) { Err(Reason::Binary) } else { Ok(()) }
 }
 
 /// Whose configuration a file is.
@@ -260,14 +264,18 @@ impl FileScope {
     }
 }
 
-/// The host-wide variables that are new since the `proven` ones, if those are known. Other services may need them, so only
+/// The host-wide variables that are new since the `known_good` ones, if those are known. Other services may need them, so only
 /// the member's unit cancels them.
-pub fn new_variables<'a>(proven: Option<&BTreeSet<String>>, present: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+pub fn new_variables<'a>(
+    known_good: Option<&BTreeSet<String>>,
+    present: impl IntoIterator<Item = &'a str>,
+) -> Vec<String> {
     // systemd's own defaults are in camel case.
     let has_one_case = |name: &str| name == name.to_uppercase() || name == name.to_lowercase();
     let is_variable = |name: &&str| has_one_case(name) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     // No set records etcd's own variables, so their age is unknown.
-    let is_new = |name: &&str| !name.starts_with("ETCD_") && proven.is_some_and(|proven| !proven.contains(*name));
+    let is_new =
+        |name: &&str| !name.starts_with("ETCD_") && known_good.is_some_and(|known_good| !known_good.contains(*name));
     present.into_iter().filter(is_variable).filter(is_new).map(str::to_owned).collect()
 }
 
@@ -292,7 +300,7 @@ impl CertificateFacts {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateChoice {
-    Proven,
+    KnownGood,
     Present,
     /// A new certificate with a new key, because the console stores no member's key.
     Issue,
@@ -300,8 +308,8 @@ pub enum CertificateChoice {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyPairFacts {
-    pub proven: CertificateFacts,
-    /// `None` if the file still has the proven certificate.
+    pub known_good: CertificateFacts,
+    /// `None` if the file still has the known-good certificate.
     pub replacement: Option<CertificateFacts>,
     /// Whether the certificate's file also holds a private key, which a write would delete.
     pub holds_key: bool,
@@ -312,8 +320,8 @@ impl KeyPairFacts {
     pub fn choice(self) -> Result<CertificateChoice, Reason> {
         match self.replacement {
             // An expiry is not a change, and has its own fix.
-            None if self.proven.matches_key => Ok(CertificateChoice::Proven),
-            Some(_) if self.proven.is_usable() && !self.holds_key => Ok(CertificateChoice::Proven),
+            None if self.known_good.matches_key => Ok(CertificateChoice::KnownGood),
+            Some(_) if self.known_good.is_usable() && !self.holds_key => Ok(CertificateChoice::KnownGood),
             Some(present) if present.is_usable() => Ok(CertificateChoice::Present),
             _ if self.can_issue => Ok(CertificateChoice::Issue),
             _ => Err(Reason::NoCertificate),
@@ -324,7 +332,7 @@ impl KeyPairFacts {
 /// How a member takes up its reverted files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// The process still runs with the proven files.
+    /// The process still runs with the known-good files.
     None,
     /// The member does not vote, so it starts together with all such members.
     Together,

@@ -11,20 +11,20 @@ const UNIT: (&str, &str) = (
 const DEFAULTS: (&str, &str) = ("/etc/default/etcd", "ETCD_NAME=a\n");
 
 fn changed(reversal: &Reversal) -> Vec<&str> {
-    reversal.changed_files(&reversal.proven).into_iter().map(|file| file.path.as_str()).collect()
+    reversal.changed_files(&reversal.known_good).into_iter().map(|file| file.path.as_str()).collect()
 }
 
-fn reversal_of(proven: &[(&str, &str)], present: &[(&str, &str)]) -> Reversal {
-    Reversal::of(&member(present), member(proven).files()).unwrap()
+fn reversal_of(known_good: &[(&str, &str)], present: &[(&str, &str)]) -> Reversal {
+    Reversal::of(&member(present), member(known_good).files()).unwrap()
 }
 
 #[test]
-fn new_file_is_removed_only_if_the_proven_files_would_load_it() {
+fn new_file_is_removed_only_if_the_known_good_files_would_load_it() {
     let drop_in = ("/etc/systemd/system/etcd.service.d/a.conf", "[Service]\nEnvironmentFile=/etc/proxy\n");
     let reversal = reversal_of(&[UNIT], &[UNIT, drop_in, DEFAULTS, ("/etc/proxy", "A=1\n")]);
     assert_eq!(changed(&reversal), [drop_in.0, DEFAULTS.0]);
 
-    let work = reversal.write(&reversal.proven, "tok");
+    let work = reversal.write(&reversal.known_good, "tok");
     let (actions, undo) = (format!("{:?}", work.actions), format!("{:?}", work.undo));
     assert!(actions.contains(r#"["rm", "-f", "/etc/default/etcd"]"#) && actions.contains("daemon-reload"), "{actions}");
     assert!(undo.contains("etc%default%etcd") && undo.contains("a.conf"), "{undo}");
@@ -34,10 +34,11 @@ fn new_file_is_removed_only_if_the_proven_files_would_load_it() {
 fn deleted_file_and_an_earlier_owner_return() {
     assert_eq!(changed(&reversal_of(&[UNIT, DEFAULTS], &[UNIT])), [DEFAULTS.0]);
 
-    let proven = member(&[UNIT, DEFAULTS]);
-    assert!(changed(&Reversal::of(&proven, proven.files()).unwrap()).is_empty());
-    let present = proven.clone().with_main_ownership(&crate::plan::steps::files::Ownership::new("root", "root", 0o600));
-    assert_eq!(changed(&Reversal::of(&present, proven.files()).unwrap()), [DEFAULTS.0]);
+    let known_good = member(&[UNIT, DEFAULTS]);
+    assert!(changed(&Reversal::of(&known_good, known_good.files()).unwrap()).is_empty());
+    let present =
+        known_good.clone().with_main_ownership(&crate::plan::steps::files::Ownership::new("root", "root", 0o600));
+    assert_eq!(changed(&Reversal::of(&present, known_good.files()).unwrap()), [DEFAULTS.0]);
 }
 
 #[test]
@@ -71,7 +72,7 @@ fn compose_file_stays_if_another_service_has_changed() {
 #[test]
 fn changed_password_returns_without_being_shown() {
     let reversal = reversal_of(&[UNIT, (DEFAULTS.0, "DSN=s3cret1\n")], &[UNIT, (DEFAULTS.0, "DSN=s3cret2\n")]);
-    let actions = reversal.write(&reversal.proven, "tok").actions;
+    let actions = reversal.write(&reversal.known_good, "tok").actions;
     let Some(Effect::PutFile { content, before: Some(before), .. }) = actions.last().map(|action| &action.effect)
     else {
         panic!("{actions:?}")

@@ -34,7 +34,7 @@ impl Cluster {
         Self { view, diagnosis, operation: None }
     }
 
-    /// The member has started with an unproven change of this setting.
+    /// The member has started with a change of this setting that has never worked.
     fn changed(mut self, index: usize, setting: &str) -> Self {
         let member = &mut self.diagnosis.members[index];
         member.reversion = Some(Reversion {
@@ -42,7 +42,7 @@ impl Cluster {
             files: vec![FILE.into()],
             settings: vec![setting.into()],
             has_config: true,
-            is_unproven: true,
+            has_never_worked: true,
             ..Reversion::default()
         });
         let at = Some(self.view.taken_at);
@@ -165,9 +165,9 @@ fn stopped_member_is_started_although_its_files_have_changed() {
 }
 
 #[test]
-fn proven_change_is_a_suspect_only_while_it_is_new_and_not_the_consoles() {
-    let proven = || member_down().with(2, |reversion, _| reversion.is_unproven = false);
-    assert_eq!(proven().reverted(), [2]);
+fn change_that_has_worked_is_a_suspect_only_while_it_is_new_and_not_the_consoles() {
+    let known_good = || member_down().with(2, |reversion, _| reversion.has_never_worked = false);
+    assert_eq!(known_good().reverted(), [2]);
     let changes: [fn(&mut Difference); 4] = [
         |fact| fact.at = fact.at.map(|at| at.plus_millis(-HOUR)),
         |fact| fact.is_own = true,
@@ -175,7 +175,7 @@ fn proven_change_is_a_suspect_only_while_it_is_new_and_not_the_consoles() {
         |fact| fact.file = "/etc/hosts".into(),
     ];
     for change in changes {
-        let mut cluster = proven();
+        let mut cluster = known_good();
         cluster.view.taken_at = cluster.view.taken_at.plus_millis(1);
         assert_eq!(cluster.with(2, |_, fact| change(fact)).offer(), None);
     }
@@ -278,13 +278,13 @@ fn change_that_has_returned_is_reported() {
 }
 
 #[test]
-fn change_is_a_suspect_for_an_hour_or_for_as_long_as_it_is_unproven() {
-    for (age, is_unproven, is_offered) in [(HOUR - 1, false, true), (HOUR, false, false), (HOUR, true, true)] {
-        let mut cluster = member_down().with(2, |reversion, _| reversion.is_unproven = is_unproven);
+fn change_is_a_suspect_for_an_hour_or_for_as_long_as_it_has_never_worked() {
+    for (age, has_never_worked, is_offered) in [(HOUR - 1, false, true), (HOUR, false, false), (HOUR, true, true)] {
+        let mut cluster = member_down().with(2, |reversion, _| reversion.has_never_worked = has_never_worked);
         cluster.view.taken_at = cluster.view.taken_at.plus_millis(age);
         let member = &cluster.diagnosis.members[2];
         let is_applied = has_applied_change(member, member.reversion.as_ref().unwrap(), cluster.view.taken_at);
-        assert_eq!(is_applied, is_offered, "{age} {is_unproven}");
+        assert_eq!(is_applied, is_offered, "{age} {has_never_worked}");
     }
 }
 
@@ -323,7 +323,7 @@ fn member_on_a_locked_host_is_not_reverted() {
 }
 
 #[test]
-fn pending_change_is_reverted_only_if_it_is_a_risky_and_unproven_setting() {
+fn pending_change_is_reverted_only_if_it_is_a_risky_setting_that_has_never_worked() {
     let cluster = || Cluster::new(3).changed(0, "initial-cluster");
     let risky = || Finding {
         cause: Some(CauseKind::PendingChange),
@@ -334,7 +334,7 @@ fn pending_change_is_reverted_only_if_it_is_a_risky_and_unproven_setting() {
     assert!(!cluster().is_offered_for(risky().with_subject("m2")));
     assert!(!cluster().is_offered_for(Finding { severity: Severity::Advice, ..risky() }));
     assert!(!cluster().is_offered_for(Finding { cause: None, ..risky() }));
-    assert!(!cluster().with(0, |reversion, _| reversion.is_unproven = false).is_offered_for(risky()));
+    assert!(!cluster().with(0, |reversion, _| reversion.has_never_worked = false).is_offered_for(risky()));
     assert!(!cluster().with(0, |reversion, _| reversion.settings.clear()).is_offered_for(risky()));
 }
 

@@ -23,17 +23,17 @@ struct Case {
 
 fn case() -> Case {
     let member = listed("a", "http://10.0.0.1:2380", "http://10.0.0.1:2379");
-    Case { member, database_bytes: 100, data: DataChoice::Proven, is_containerized: false }
+    Case { member, database_bytes: 100, data: DataChoice::KnownGood, is_containerized: false }
 }
 
 impl Case {
     /// The corrections as assignments. All of them must have `reason`.
     #[track_caller]
-    fn corrected(&self, proven: &str, present: Option<&str>, reason: Reason) -> Result<String, Reason> {
-        let (proven, present) = (settings(proven), present.map(settings));
+    fn corrected(&self, known_good: &str, present: Option<&str>, reason: Reason) -> Result<String, Reason> {
+        let (known_good, present) = (settings(known_good), present.map(settings));
         let members = [self.member.clone(), listed("b", "http://10.0.0.2:2380", "")];
         let facts = SettingFacts {
-            proven: &proven,
+            known_good: &known_good,
             present: present.as_ref(),
             member: &self.member,
             members: &members,
@@ -54,17 +54,17 @@ fn ok(text: &str) -> Result<String, Reason> {
 
 #[test]
 fn timeouts_limits_listeners_and_logging_return() {
-    let proven = "election-timeout=1000 max-request-bytes=9 log-level=info";
+    let known_good = "election-timeout=1000 max-request-bytes=9 log-level=info";
     let present = "election-timeout=5 listen-client-urls=http://127.0.0.1:2379 listen-metrics-urls=http://a:1";
     for present in [Some(present), None] {
-        assert_eq!(case().corrected(proven, present, Reason::Urls), ok(""));
+        assert_eq!(case().corrected(known_good, present, Reason::Urls), ok(""));
     }
 }
 
 #[test]
 fn force_new_cluster_never_returns() {
     for present in [Some(""), Some("force-new-cluster=true"), None] {
-        let corrected = |proven| case().corrected(proven, present, Reason::ForceNewCluster);
+        let corrected = |known_good| case().corrected(known_good, present, Reason::ForceNewCluster);
         assert_eq!(corrected("force-new-cluster=true"), ok("force-new-cluster="));
         assert_eq!(corrected("force-new-cluster=false"), ok(""));
     }
@@ -72,8 +72,8 @@ fn force_new_cluster_never_returns() {
 
 #[test]
 fn lower_quota_returns_only_if_the_database_fits() {
-    let corrected = |proven: i64, present: Option<&str>| {
-        case().corrected(&format!("quota-backend-bytes={proven}"), present, Reason::Quota)
+    let corrected = |known_good: i64, present: Option<&str>| {
+        case().corrected(&format!("quota-backend-bytes={known_good}"), present, Reason::Quota)
     };
     assert_eq!(corrected(101, Some("quota-backend-bytes=500")), ok(""));
     assert_eq!(corrected(100, Some("quota-backend-bytes=500")), ok("quota-backend-bytes=500"));
@@ -96,8 +96,8 @@ fn directories_stay_if_the_data_has_moved() {
 
 #[test]
 fn peer_urls_and_tls_return_only_towards_the_member_list() {
-    let corrected = |url: &str, proven: &str, present: Option<&str>| {
-        Case { member: listed("a", url, ""), ..case() }.corrected(proven, present, Reason::Urls)
+    let corrected = |url: &str, known_good: &str, present: Option<&str>| {
+        Case { member: listed("a", url, ""), ..case() }.corrected(known_good, present, Reason::Urls)
     };
     let tls = "listen-peer-urls=https://10.0.0.1:2380 peer-cert-file=/c";
     assert_eq!(corrected("http://10.0.0.1:2380", "", Some(tls)), ok(""));
@@ -140,7 +140,7 @@ fn client_address_returns_but_not_an_unlisted_scheme_or_port() {
 
 #[test]
 fn initial_cluster_returns_only_if_it_matches_the_member_list() {
-    let corrected = |proven: &str, present: Option<&str>| case().corrected(proven, present, Reason::Bootstrap);
+    let corrected = |known_good: &str, present: Option<&str>| case().corrected(known_good, present, Reason::Bootstrap);
     let (old, current) = ("initial-cluster=a=http://10.0.0.1:2380", format!("initial-cluster={LIST}"));
     let reordered = "initial-cluster=b=http://10.0.0.2:2380,a=http://10.0.0.1:2380";
 
@@ -154,7 +154,7 @@ fn initial_cluster_returns_only_if_it_matches_the_member_list() {
 
 #[test]
 fn initial_cluster_state_never_returns_from_existing_to_new() {
-    let corrected = |proven, present| case().corrected(proven, Some(present), Reason::Bootstrap);
+    let corrected = |known_good, present| case().corrected(known_good, Some(present), Reason::Bootstrap);
     let (new, existing) = ("initial-cluster-state=new", "initial-cluster-state=existing");
     assert_eq!(corrected(new, existing), ok(existing));
     assert_eq!([corrected(existing, new), corrected(existing, existing)], [ok(""), ok("")]);
@@ -170,14 +170,14 @@ fn open(revision: u64, index: u64) -> StoredData {
 
 #[test]
 fn earlier_directory_returns_only_with_the_newest_data() {
-    use DataChoice::{Present, Proven};
-    let choice = |proven: Option<StoredData>, present: Option<StoredData>| {
-        newest_data(proven.as_ref(), present.as_ref(), "c1", 20).map(|(choice, _)| choice)
+    use DataChoice::{KnownGood, Present};
+    let choice = |known_good: Option<StoredData>, present: Option<StoredData>| {
+        newest_data(known_good.as_ref(), present.as_ref(), "c1", 20).map(|(choice, _)| choice)
     };
     let foreign = || Some(StoredData { cluster: "c2".into(), ..open(99, 99) });
 
     for present in [None, foreign(), Some(open(1, 30)), Some(data(5, 19)), Some(data(5, 20))] {
-        assert_eq!(choice(Some(data(5, 20)), present), Ok(Proven));
+        assert_eq!(choice(Some(data(5, 20)), present), Ok(KnownGood));
     }
     for present in [data(6, 20), data(5, 21), open(5, 19)] {
         assert_eq!(choice(Some(data(5, 20)), Some(present)), Ok(Present));
@@ -186,16 +186,16 @@ fn earlier_directory_returns_only_with_the_newest_data() {
 
     let unreadable = StoredData { is_intact: false, revision: None, ..data(0, 30) };
     assert_eq!(choice(Some(data(5, 20)), Some(unreadable)), Err(Reason::NoData), "it may be newer");
-    for proven in [None, foreign(), Some(data(5, 19)), Some(StoredData { is_intact: false, ..data(5, 20) })] {
-        assert_eq!(choice(proven, None), Err(Reason::NoData));
+    for known_good in [None, foreign(), Some(data(5, 19)), Some(StoredData { is_intact: false, ..data(5, 20) })] {
+        assert_eq!(choice(known_good, None), Err(Reason::NoData));
     }
 }
 
 #[test]
 fn only_a_directory_with_writes_is_abandoned() {
-    assert!(abandons_writes(DataChoice::Proven, &open(2, 9)));
-    assert!(!abandons_writes(DataChoice::Proven, &open(1, 9)));
-    assert!(abandons_writes(DataChoice::Proven, &data(2, 9)), "somebody has stopped etcd");
+    assert!(abandons_writes(DataChoice::KnownGood, &open(2, 9)));
+    assert!(!abandons_writes(DataChoice::KnownGood, &open(1, 9)));
+    assert!(abandons_writes(DataChoice::KnownGood, &data(2, 9)), "somebody has stopped etcd");
     assert!(!abandons_writes(DataChoice::Present, &open(2, 9)));
 }
 
@@ -213,11 +213,11 @@ fn databases_must_agree_on_the_cluster_and_its_peers() {
 
 #[test]
 fn older_binary_never_returns() {
-    let [older, proven, newer] = [1, 2, 3].map(|patch| Version::new(3, 5, patch));
-    assert_eq!(check_version(true, proven, Some(newer)), Err(Reason::Binary));
-    assert_eq!(check_version(false, proven, Some(newer)), Ok(()));
-    for latest in [Some(older), Some(proven), None] {
-        assert_eq!(check_version(true, proven, latest), Ok(()));
+    let [older, known_good, newer] = [1, 2, 3].map(|patch| Version::new(3, 5, patch));
+    assert_eq!(check_version(true, known_good, Some(newer)), Err(Reason::Binary));
+    assert_eq!(check_version(false, known_good, Some(newer)), Ok(()));
+    for latest in [Some(older), Some(known_good), None] {
+        assert_eq!(check_version(true, known_good, latest), Ok(()));
     }
 }
 
@@ -248,10 +248,10 @@ fn authority_returns_only_if_it_is_valid_and_trusts_the_peers() {
 
 #[test]
 fn certificate_returns_only_if_it_is_valid_trusted_and_matches_the_key() {
-    use CertificateChoice::{Issue, Present, Proven};
-    let facts = |proven, replacement| KeyPairFacts { proven, replacement, holds_key: false, can_issue: true };
+    use CertificateChoice::{Issue, KnownGood, Present};
+    let facts = |known_good, replacement| KeyPairFacts { known_good, replacement, holds_key: false, can_issue: true };
 
-    assert_eq!(facts(USABLE, Some(USABLE)).choice(), Ok(Proven));
+    assert_eq!(facts(USABLE, Some(USABLE)).choice(), Ok(KnownGood));
     for unusable in [EXPIRED, FOREIGN, OTHER_KEY] {
         assert_eq!(facts(unusable, Some(USABLE)).choice(), Ok(Present));
         let broken = facts(unusable, Some(unusable));
@@ -259,7 +259,7 @@ fn certificate_returns_only_if_it_is_valid_trusted_and_matches_the_key() {
         assert_eq!(KeyPairFacts { can_issue: false, ..broken }.choice(), Err(Reason::NoCertificate));
     }
     assert_eq!(KeyPairFacts { holds_key: true, ..facts(USABLE, Some(FOREIGN)) }.choice(), Ok(Issue));
-    assert_eq!([facts(EXPIRED, None).choice(), facts(OTHER_KEY, None).choice()], [Ok(Proven), Ok(Issue)]);
+    assert_eq!([facts(EXPIRED, None).choice(), facts(OTHER_KEY, None).choice()], [Ok(KnownGood), Ok(Issue)]);
 }
 
 #[test]

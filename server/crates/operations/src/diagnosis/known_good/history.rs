@@ -1,7 +1,7 @@
 //! The pure rules that decide which sets of files a member keeps.
 
 use super::observation::{Circumstances, observe};
-use super::{FileSet, ProvenSet};
+use super::{FileSet, KnownGoodSet};
 use crate::diagnosis::InspectedCluster;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
@@ -74,16 +74,17 @@ struct Start {
 #[serde(default)]
 pub(crate) struct History {
     /// At most two, newest first.
-    sets: Vec<ProvenSet>,
-    proven_in: Scope,
-    /// Outdated sets stay until the next proof, because a failed upgrade can be undone.
+    sets: Vec<KnownGoodSet>,
+    #[serde(rename = "proven_in")]
+    worked_in: Scope,
+    /// Outdated sets stay until the next known-good set, because a failed upgrade can be undone.
     scope: Scope,
     start: Option<Start>,
     /// A process, and the host-wide variables at its first reading.
     host_variables: Option<(String, BTreeSet<String>)>,
     /// When a finding last blamed the newest set.
     blamed_at: Option<Timestamp>,
-    /// The digests of the present content, and of the last content that gave way to a proven set.
+    /// The digests of the present content, and of the last content that gave way to a known-good set.
     present: String,
     reverted: String,
     /// Whether the present content was reverted before.
@@ -93,8 +94,8 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(super) fn current_sets(&self) -> &[ProvenSet] {
-        if self.proven_in == self.scope { &self.sets } else { &[] }
+    pub(super) fn current_sets(&self) -> &[KnownGoodSet] {
+        if self.worked_in == self.scope { &self.sets } else { &[] }
     }
 
     pub(super) fn update(&mut self, seen: &Observation) {
@@ -112,7 +113,7 @@ impl History {
         // The files that a revert has replaced must not be the target of the next one.
         if let [newer, older] = self.sets.as_slice()
             && older.files == *files
-            && seen.reverted_at > Some(newer.proven_at)
+            && seen.reverted_at > Some(newer.worked_at)
         {
             self.sets.remove(0);
         }
@@ -122,7 +123,7 @@ impl History {
 
         if seen.is_well && files.may_be_stored() && (is_newest || self.has_started_with(files)) {
             let host_variables = self.host_variables.clone().map(|(_, names)| names);
-            self.keep(ProvenSet { files: files.clone(), proven_at: seen.at, version: seen.version, host_variables });
+            self.keep(KnownGoodSet { files: files.clone(), worked_at: seen.at, version: seen.version, host_variables });
         }
     }
 
@@ -141,7 +142,7 @@ impl History {
         }
         // A move that seems to lie in the future would end every set.
         let moved_at = seen.moved_at.filter(|at| *at <= seen.at);
-        self.sets.retain(|set| Some(set.proven_at) >= moved_at);
+        self.sets.retain(|set| Some(set.worked_at) >= moved_at);
     }
 
     /// Only the first sight counts, because deleting a drop-in changes the time of no file.
@@ -161,9 +162,9 @@ impl History {
             return;
         }
         self.has_returned = content == self.reverted;
-        let is_proven = self.current_sets().iter().any(|set| set.files.content_digest() == content);
+        let is_known_good = self.current_sets().iter().any(|set| set.files.content_digest() == content);
         let previous = std::mem::replace(&mut self.present, content);
-        if is_proven {
+        if is_known_good {
             self.reverted = previous;
         }
     }
@@ -176,7 +177,7 @@ impl History {
             || (self.current_sets().is_empty() && start.is_none_or(|start| start.settings == files.settings_digest()))
     }
 
-    fn keep(&mut self, new: ProvenSet) {
+    fn keep(&mut self, new: KnownGoodSet) {
         let mut sets = self.current_sets().to_vec();
         if sets.first().is_none_or(|newest| newest.files != new.files) {
             let is_blamed = self.blamed_at.take().is_some();
@@ -187,7 +188,7 @@ impl History {
         sets.retain(|set| set.files != new.files);
         sets.insert(0, new);
         sets.truncate(2);
-        (self.sets, self.proven_in) = (sets, self.scope.clone());
+        (self.sets, self.worked_in) = (sets, self.scope.clone());
     }
 }
 
@@ -197,7 +198,7 @@ pub struct Histories(pub(crate) BTreeMap<String, History>);
 
 impl Histories {
     /// Each member's sets that nothing has outdated, newest first.
-    pub fn sets(&self, cluster: &ClusterRecord) -> BTreeMap<String, Vec<ProvenSet>> {
+    pub fn sets(&self, cluster: &ClusterRecord) -> BTreeMap<String, Vec<KnownGoodSet>> {
         let sets = |member: &ClusterMemberRecord| {
             // An operation can have changed the inventory since the last inspection.
             let history =

@@ -97,7 +97,7 @@ impl Member {
     }
 }
 
-fn yaml(set: &ProvenSet) -> &str {
+fn yaml(set: &KnownGoodSet) -> &str {
     &set.files.config.last().unwrap().text
 }
 
@@ -110,11 +110,11 @@ fn last_two_different_sets_are_kept() {
     assert_eq!(member.target(), Some(A), "a harmful change can look well");
     assert_eq!(member.apply(C).sets(), [C, B]);
     assert_eq!(member.apply(B).sets(), [B, C]);
-    assert_eq!(member.history.current_sets()[0].proven_at, member.seen.at);
+    assert_eq!(member.history.current_sets()[0].worked_at, member.seen.at);
 }
 
 #[test]
-fn files_are_proven_only_after_a_start_and_while_the_cluster_is_well() {
+fn files_are_known_good_only_after_a_start_and_while_the_cluster_is_well() {
     let mut member = Member::started_with(A);
     assert_eq!(member.inspect().write(B).inspect().sets(), [A]);
     assert_eq!(member.target(), Some(A));
@@ -124,13 +124,13 @@ fn files_are_proven_only_after_a_start_and_while_the_cluster_is_well() {
 }
 
 #[test]
-fn files_that_changed_after_an_unseen_start_are_not_proven() {
+fn files_that_changed_after_an_unseen_start_are_not_known_good() {
     let mut member = Member::started_with(A);
     assert_eq!(member.inspect().restart().write(B).inspect().sets(), [A]);
 }
 
 #[test]
-fn deleted_drop_in_is_not_proven_by_the_times_of_the_other_files() {
+fn deleted_drop_in_is_not_known_good_by_the_times_of_the_other_files() {
     let mut member = Member::started_with(A);
     member.inspect().seen.files.as_mut().unwrap().config.remove(1);
     assert_eq!(member.inspect().sets(), [A]);
@@ -158,7 +158,11 @@ fn older_set_stays_while_a_finding_blames_the_newer() {
 
     member.inspect_blamed().seen.at.0 += BLAME_MILLIS as i64;
     assert_eq!(member.apply(A).sets(), [A, B], "the blame has ended");
-    assert_eq!(member.write(C).inspect_blamed().restart().inspect().sets(), [C, A], "unproven files were blamed");
+    assert_eq!(
+        member.write(C).inspect_blamed().restart().inspect().sets(),
+        [C, A],
+        "files that never worked were blamed"
+    );
 }
 
 #[test]
@@ -217,7 +221,7 @@ fn changed_inventory_ends_the_sets_before_the_next_inspection() {
 }
 
 #[test]
-fn only_a_certificate_from_the_consoles_renewal_is_proven_without_a_start() {
+fn only_a_certificate_from_the_consoles_renewal_is_known_good_without_a_start() {
     let pems = |member: &Member| {
         Vec::from_iter(member.history.current_sets().iter().map(|set| set.files.certificates[0].pem.clone()))
     };

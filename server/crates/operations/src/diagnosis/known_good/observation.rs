@@ -1,4 +1,4 @@
-//! Reduces the inspection of a member to the facts that decide whether its files are proven.
+//! Reduces the inspection of a member to the facts that decide whether its files are known-good.
 
 use super::FileSet;
 use super::history::{Observation, Process, Scope};

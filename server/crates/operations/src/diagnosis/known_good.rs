@@ -5,7 +5,7 @@ mod observation;
 #[cfg(test)]
 mod tests;
 
-pub use crate::plan::file_set::{CertificateFile, FileSet, KeyFile, ProvenSet};
+pub use crate::plan::file_set::{CertificateFile, FileSet, KeyFile, KnownGoodSet};
 pub use history::Histories;
 pub(crate) use history::History;
 pub use observation::Circumstances;
@@ -52,9 +52,9 @@ impl FileSet {
 }
 
 /// The set to return to: the newest that differs from the `present` files. `sets` are ordered newest first.
-pub fn revert_target<'a>(sets: &'a [ProvenSet], present: Option<&FileSet>) -> Option<&'a ProvenSet> {
+pub fn revert_target<'a>(sets: &'a [KnownGoodSet], present: Option<&FileSet>) -> Option<&'a KnownGoodSet> {
     // If only the TLS files are new, a revert leaves the configuration alone.
-    let unproven = present.filter(|present| sets.iter().all(|set| set.files != **present));
-    let same_config = unproven.and_then(|present| sets.iter().find(|set| set.files.config == present.config));
+    let untried = present.filter(|present| sets.iter().all(|set| set.files != **present));
+    let same_config = untried.and_then(|present| sets.iter().find(|set| set.files.config == present.config));
     same_config.or_else(|| sets.iter().find(|set| Some(&set.files) != present))
 }

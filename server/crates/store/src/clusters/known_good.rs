@@ -41,7 +41,7 @@ impl Store {
 
 impl Store {
     /// A document of another shape counts as empty, because the next inspection of a healthy cluster replaces it.
-    pub async fn proven_files<T: DeserializeOwned + Default>(&self, cluster: &ClusterId) -> Result<T> {
+    pub async fn known_good_files<T: DeserializeOwned + Default>(&self, cluster: &ClusterId) -> Result<T> {
         let query = sqlx::query("SELECT key_id, sealed FROM proven_files WHERE cluster = ?").bind(cluster.as_str());
         let Some(row) = self.reader().optional(query, "reading the files that worked").await? else {
             return Ok(T::default());
@@ -53,7 +53,7 @@ impl Store {
 
 impl Tx {
     /// Stores nothing if the cluster was removed.
-    pub async fn set_proven_files<T: Serialize + Sync>(&mut self, cluster: &ClusterId, files: &T) -> Result<()> {
+    pub async fn set_known_good_files<T: Serialize + Sync>(&mut self, cluster: &ClusterId, files: &T) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(cluster), &SecretString::from(cells::json("files", files)?))?;
         let query = sqlx::query("INSERT OR REPLACE INTO proven_files SELECT id, ?, ? FROM clusters WHERE id = ?");
         let query = query.bind(encrypted.key_id).bind(encrypted.bytes).bind(cluster.as_str());

@@ -81,7 +81,7 @@ async fn soak_removed_v2_api_is_reverted_and_its_return_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_files_are_proven_after_an_install_and_after_a_new_member_without_a_restart() {
+async fn soak_files_are_known_good_after_an_install_and_after_a_new_member_without_a_restart() {
     let cluster = LabCluster::with_hosts(2, 1).await;
     let assert_revert_is_offered = async || {
         cluster.diagnose().await;

@@ -8,7 +8,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::{FindingCode, Reversion};
 use quorate_operations::InspectedCluster;
-use quorate_operations::diagnosis::proven::{Circumstances, Histories};
+use quorate_operations::diagnosis::known_good::{Circumstances, Histories};
 use quorate_rules::monitoring::changes::Reading;
 use quorate_rules::monitoring::diagnosis::Diagnosis;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 pub(super) struct RecordedInspections(BTreeMap<ClusterId, Instant>);
 
 impl RecordedInspections {
-    /// Inspections can overtake each other, and what an older one saw must not replace what a newer one has proven.
+    /// Inspections can overtake each other, and what an older one saw must not replace what a newer one has recorded.
     fn admit(&mut self, cluster: &ClusterId, began: Instant) -> bool {
         let latest = self.0.entry(cluster.clone()).or_insert(began);
         *latest = began.max(*latest);
@@ -35,7 +35,7 @@ pub(super) fn reversions(diagnosis: Option<&Diagnosis>) -> Vec<Reversion> {
 impl Monitoring {
     /// Gives each member of `diagnosis` its reversion, even if the database cannot be written. `before` is the view with
     /// which the inspection began.
-    pub(super) async fn compare_with_proven_files(
+    pub(super) async fn compare_with_known_good_files(
         &self,
         record: &ClusterRecord,
         (before, began): (&ClusterView, Instant),
@@ -56,20 +56,20 @@ impl Monitoring {
         };
 
         let mut recorded = self.recorded_inspections.lock().await;
-        let known: Histories = self.store.proven_files(&record.id).await?;
+        let known: Histories = self.store.known_good_files(&record.id).await?;
         let mut histories = known.clone();
         histories.compare(diagnosis, inspected, &circumstances, self.now());
         let is_new = recorded.admit(&record.id, began) && histories != known;
-        let saved = if is_new { self.save_proven_files(&record.id, &histories).await } else { Ok(()) };
+        let saved = if is_new { self.save_known_good_files(&record.id, &histories).await } else { Ok(()) };
         drop(recorded);
 
         planner.drop_reversions_without_binary(record, diagnosis, inspected, &histories).await;
         saved
     }
 
-    async fn save_proven_files(&self, cluster: &ClusterId, histories: &Histories) -> Result<(), CoreError> {
+    async fn save_known_good_files(&self, cluster: &ClusterId, histories: &Histories) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        tx.set_proven_files(cluster, histories).await?;
+        tx.set_known_good_files(cluster, histories).await?;
         Ok(tx.commit().await?)
     }
 
