@@ -5,5 +5,5 @@ pub(crate) mod context;
 pub(crate) mod findings;
 pub(crate) mod fleet_rows;
 pub(crate) mod pending_operation;
-pub(crate) mod reversions;
+pub(crate) mod revert_previews;
 pub(crate) mod timeline;

@@ -6,7 +6,7 @@ use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
-    Alert, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Queue, Reversion, Silence,
+    Alert, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Queue, RevertPreview, Silence,
     Thresholds,
 };
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ calls! {
     operator fn set_thresholds(id: ClusterId, values: Thresholds, metrics_url: String, version: EditVersion) -> ();
 
     /// The changes of files that can be reverted. `inspect` reads the hosts first.
-    operator fn reversions(id: ClusterId, inspect: bool) -> Vec<Reversion>;
+    operator fn revert_previews(id: ClusterId, inspect: bool) -> Vec<RevertPreview>;
 
     /// Inspects the members' hosts now, and returns the resulting findings.
     operator fn diagnose_cluster(id: ClusterId) -> Vec<FindingStatus>;

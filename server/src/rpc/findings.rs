@@ -9,8 +9,8 @@ use quorate_domain::edits::EditVersion;
 use quorate_domain::ids::SilenceId;
 use quorate_domain::monitoring::activity::Activity;
 use quorate_domain::monitoring::findings::{
-    AcceptLoss, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Queue, Reversion,
-    Thresholds,
+    AcceptLoss, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings, NewSilence, Queue,
+    RevertPreview, Thresholds,
 };
 use quorate_domain::{ClusterId, Problem, Scope};
 
@@ -111,9 +111,9 @@ impl Calls for RequestContext {
         Ok(self.console.monitoring.activity(&permit).await?)
     }
 
-    async fn reversions(&self, id: ClusterId, inspect: bool) -> Result<Vec<Reversion>, Problem> {
+    async fn revert_previews(&self, id: ClusterId, inspect: bool) -> Result<Vec<RevertPreview>, Problem> {
         let permit = self.authorize_in::<act::CheckHosts>(Scope::Cluster(id)).await?;
-        Ok(self.console.monitoring.reversions(&permit, inspect).await?)
+        Ok(self.console.monitoring.revert_previews(&permit, inspect).await?)
     }
 
     async fn diagnose_cluster(&self, id: ClusterId) -> Result<Vec<FindingStatus>, Problem> {

@@ -1,6 +1,6 @@
 //! A timeline of cluster or host events, newest first. The icon is decorative; the text and time carry the meaning.
 
-use super::reversions::revert_button;
+use super::revert_previews::revert_button;
 use crate::components::display::{Tone, time};
 use crate::components::keyed;
 use crate::data::BoxedView;
@@ -9,7 +9,7 @@ use leptos::prelude::*;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
-use quorate_domain::monitoring::findings::Reversion;
+use quorate_domain::monitoring::findings::RevertPreview;
 use quorate_domain::operations::{OperationState, OperationSummary};
 use serde::{Deserialize, Serialize};
 
@@ -155,19 +155,19 @@ pub(crate) fn upsert_entries(entries: &mut Vec<TimelineEntry>, new: Vec<Timeline
 
 /// Links the latest event about each change that can be reverted, unless an operation made that change. `entries` are
 /// ordered newest first, and `review_path` takes the names of members.
-pub(crate) fn link_reversions(
+pub(crate) fn link_revert_previews(
     entries: &mut [TimelineEntry],
-    all: &[Reversion],
+    all: &[RevertPreview],
     review_path: impl Fn(&[String]) -> String,
 ) {
-    for reversion in all {
+    for preview in all {
         let is_about_it = |entry: &&mut TimelineEntry| {
             entry.status == EntryStatus::Event(ClusterEventKind::MemberChanged)
-                && entry.text.split([' ', ',']).any(|word| word == reversion.member)
-                && reversion.files.iter().any(|file| entry.text.contains(file))
+                && entry.text.split([' ', ',']).any(|word| word == preview.member)
+                && preview.files.iter().any(|file| entry.text.contains(file))
         };
         if let Some(entry) = entries.iter_mut().find(is_about_it).filter(|entry| entry.planned_by.is_none()) {
-            entry.revert_href = Some(review_path(&reversion.members_with_same_change(all)));
+            entry.revert_href = Some(review_path(&preview.members_with_same_change(all)));
         }
     }
 }
@@ -305,14 +305,14 @@ mod tests {
             change(2, "db1 and db2, settings: enable-v2 is gone in /etc/etcd.env"),
             change(1, "db1, settings: log-level is new in /etc/etcd.env"),
         ];
-        let reversion = |member: &str, setting: &str| Reversion {
+        let preview = |member: &str, setting: &str| RevertPreview {
             member: member.into(),
             files: vec!["/etc/etcd.env".into()],
             settings: vec![setting.into()],
-            ..Reversion::default()
+            ..RevertPreview::default()
         };
 
-        link_reversions(&mut entries, &[reversion("db1", "enable-v2"), reversion("db2", "max-wals")], |all| {
+        link_revert_previews(&mut entries, &[preview("db1", "enable-v2"), preview("db2", "max-wals")], |all| {
             all.concat()
         });
         assert_eq!(entries.map(|entry| entry.revert_href), [None, None, None, Some("db1".to_owned()), None]);

@@ -11,7 +11,7 @@ use super::capabilities::Capabilities;
 use super::load_cluster_tab;
 use super::requiring;
 use crate::components::RequestTask;
-use crate::components::clusters::reversions::Reversions;
+use crate::components::clusters::revert_previews::RevertPreviews;
 use crate::components::denied;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
@@ -37,10 +37,10 @@ fn configurations(view: ClusterSignal) -> AnyView {
     let configs = RwSignal::new(None::<Vec<MemberConfig>>);
     let task = RequestTask::new();
     let cluster = StoredValue::new(id.clone());
-    let reversions = Reversions::new(&id);
+    let previews = RevertPreviews::new(&id);
     let refresh = Callback::new(move |()| {
         task.load(configs, move || rpc::clusters::configurations(cluster.get_value()));
-        reversions.load(true);
+        previews.load(true);
     });
     Effect::new(move |_| {
         refresh.try_run(());
@@ -78,7 +78,7 @@ fn configurations(view: ClusterSignal) -> AnyView {
             <p class="muted" role="status">{move || task.busy.get().then_some("Reading configuration files…")}</p>
             {move || configs.with(|configs| Some(settings::table(configs.as_ref()?, version)))}
         </section>
-        {reversions.panel()}
+        {previews.panel()}
         {move || configs.with(|configs| configs.as_ref().map(|members| members.iter().map(member_panel).collect_view()))}
         {console::panel(&view)}
     }

@@ -1,9 +1,9 @@
 //! The overview's timeline: the cluster's events, merged with its operations and snapshots.
 
 use crate::components::RequestTask;
-use crate::components::clusters::reversions::Reversions;
+use crate::components::clusters::revert_previews::RevertPreviews;
 use crate::components::clusters::timeline::{
-    MAX_ENTRIES, TimelineEntry, entry_list, link_reversions, newest_entries, upsert_entries,
+    MAX_ENTRIES, TimelineEntry, entry_list, link_revert_previews, newest_entries, upsert_entries,
 };
 use crate::components::display::{ProblemBox, panel_head};
 use crate::components::forms::{Button, ButtonVariant, link_button};
@@ -78,11 +78,11 @@ pub(super) fn panel(id: ClusterId, events: &[ClusterEvent], mut activity: Vec<Ti
         limit: RwSignal::new(PAGE_SIZE),
     };
     timeline.keep_current(id.clone());
-    let reversions = Reversions::new(&id);
+    let previews = RevertPreviews::new(&id);
     let shown = memo(move || {
         let mut entries = newest_entries(timeline.entries.get(), timeline.limit.get());
-        if reversions.can_run {
-            link_reversions(&mut entries, &reversions.list.get(), |members| reversions.review_path(members));
+        if previews.can_run {
+            link_revert_previews(&mut entries, &previews.list.get(), |members| previews.review_path(members));
         }
         entries
     });

@@ -6,8 +6,8 @@ pub(crate) mod drift;
 pub mod known_good;
 mod links;
 mod reading;
-pub(crate) mod reversions;
 pub(crate) mod revert;
+pub(crate) mod revert_previews;
 #[cfg(test)]
 pub(crate) mod sample;
 mod stop_check;

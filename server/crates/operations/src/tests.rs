@@ -13,7 +13,7 @@ const ORDER: &[(&str, &str)] = &[
         "certificates capabilities bulk consistency managed_by provision shutdowns membership space upgrade_clients \
          patroni host_maintenance restoring firewall needs leftovers shared_files zones",
     ),
-    ("diagnosis", "known_good revert reversions drift"),
+    ("diagnosis", "known_good revert revert_previews drift"),
     ("kinds", ""),
     ("engine", "recovery runbook render executor fallback host_lock lanes outcome output remaining user_actions"),
 ];

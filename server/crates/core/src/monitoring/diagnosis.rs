@@ -202,8 +202,8 @@ impl Monitoring {
 
         let diagnosis = Arc::new(diagnosis);
         self.diagnoses().record(&view, diagnosis.clone(), self.now());
-        // Pages reload the reversions with the findings, but a harmless change has no finding.
-        if known_good::reversions(Some(&diagnosis)) != known_good::reversions(previous.as_deref()) {
+        // Pages reload the revert previews with the findings, but a harmless change has no finding.
+        if known_good::revert_previews(Some(&diagnosis)) != known_good::revert_previews(previous.as_deref()) {
             self.publish(LiveMessage::Findings);
         }
         Ok(Some(diagnosis))

@@ -6,7 +6,7 @@ use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
-use quorate_domain::monitoring::findings::{FindingCode, Reversion};
+use quorate_domain::monitoring::findings::{FindingCode, RevertPreview};
 use quorate_operations::InspectedCluster;
 use quorate_operations::diagnosis::known_good::{Circumstances, Histories};
 use quorate_rules::monitoring::changes::Reading;
@@ -27,13 +27,17 @@ impl RecordedInspections {
     }
 }
 
-pub(super) fn reversions(diagnosis: Option<&Diagnosis>) -> Vec<Reversion> {
-    diagnosis.iter().flat_map(|diagnosis| &diagnosis.members).filter_map(|member| member.reversion.clone()).collect()
+pub(super) fn revert_previews(diagnosis: Option<&Diagnosis>) -> Vec<RevertPreview> {
+    diagnosis
+        .iter()
+        .flat_map(|diagnosis| &diagnosis.members)
+        .filter_map(|member| member.revert_preview.clone())
+        .collect()
 }
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {
-    /// Gives each member of `diagnosis` its reversion, even if the database cannot be written. `before` is the view with
+    /// Gives each member of `diagnosis` its revert preview, even if the database cannot be written. `before` is the view with
     /// which the inspection began.
     pub(super) async fn compare_with_known_good_files(
         &self,
@@ -63,7 +67,7 @@ impl Monitoring {
         let saved = if is_new { self.save_known_good_files(&record.id, &histories).await } else { Ok(()) };
         drop(recorded);
 
-        planner.drop_reversions_without_binary(record, diagnosis, inspected, &histories).await;
+        planner.drop_revert_previews_without_binary(record, diagnosis, inspected, &histories).await;
         saved
     }
 
@@ -75,18 +79,18 @@ impl Monitoring {
 
     /// The changes that can be reverted, as of the latest inspection or of a new one. None while an operation is
     /// unfinished, because they can be its own.
-    pub async fn reversions(
+    pub async fn revert_previews(
         &self,
         permit: &Permit<act::CheckHosts>,
         inspect: bool,
-    ) -> Result<Vec<Reversion>, CoreError> {
+    ) -> Result<Vec<RevertPreview>, CoreError> {
         let view = self.clusters.latest_view(permit.cluster()?)?;
         if view.operation.is_some() {
             return Ok(Vec::new());
         }
         let latest = self.diagnoses().result(&view);
         let diagnosis = if inspect { self.diagnose_cluster(view, false).await? } else { latest };
-        Ok(reversions(diagnosis.as_deref()))
+        Ok(revert_previews(diagnosis.as_deref()))
     }
 }
 

@@ -7,7 +7,7 @@ pub(crate) use access::{CaFiles, widened_access};
 use crate::diagnosis::InspectedMember;
 use crate::diagnosis::known_good::{CertificateFile, FileSet, KnownGoodSet};
 use crate::plan::config::settings::{data_dir, wal_dir};
-use crate::plan::config::{ConfigFile, FileRole, MemberConfig, Reversal, SettingChange};
+use crate::plan::config::{ConfigFile, FileRevert, FileRole, MemberConfig, SettingChange};
 use crate::plan::steps::files::Ownership;
 use access::with_known_settings;
 use quorate_domain::Timestamp;
@@ -27,12 +27,12 @@ pub(crate) struct Reverted {
 }
 
 /// Corrects the known-good files as the rule demands. `facts.known_good` are the settings of the set.
-pub(crate) fn reverted(reversal: &Reversal, facts: &SettingFacts<'_>) -> Result<Reverted, Reason> {
-    let (mut settings, mut kept) = (facts.known_good.clone(), reversal.kept.clone());
+pub(crate) fn reverted(file_revert: &FileRevert, facts: &SettingFacts<'_>) -> Result<Reverted, Reason> {
+    let (mut settings, mut kept) = (facts.known_good.clone(), file_revert.kept.clone());
     let corrections = facts.corrections()?;
     // The settings in a file that must stay return one by one.
     let mut names: BTreeSet<&String> =
-        facts.known_good.keys().chain(reversal.known_good.settings().keys()).filter(|_| !kept.is_empty()).collect();
+        facts.known_good.keys().chain(file_revert.known_good.settings().keys()).filter(|_| !kept.is_empty()).collect();
     for correction in &corrections {
         names.insert(&correction.name);
         settings.remove(&correction.name);
@@ -41,11 +41,12 @@ pub(crate) fn reverted(reversal: &Reversal, facts: &SettingFacts<'_>) -> Result<
     }
 
     let changes: Vec<SettingChange> = names.iter().map(|name| (name.as_str(), settings.get(*name).cloned())).collect();
-    let config = reversal.known_good.with(&changes).map_err(|_| Reason::Uneditable)?;
+    let config = file_revert.known_good.with(&changes).map_err(|_| Reason::Uneditable)?;
     // The editors change a Compose file only inside etcd's service, but a shared variable belongs to all services.
-    let must_stay =
-        |file: &&ConfigFile| file.role != FileRole::Compose && reversal.kept.iter().any(|(path, _)| *path == file.path);
-    if reversal.changed_files(&config).iter().any(must_stay) {
+    let must_stay = |file: &&ConfigFile| {
+        file.role != FileRole::Compose && file_revert.kept.iter().any(|(path, _)| *path == file.path)
+    };
+    if file_revert.changed_files(&config).iter().any(must_stay) {
         return Err(Reason::Shared);
     }
     Ok(Reverted { config, kept })
@@ -155,18 +156,18 @@ fn try_preview(
         return Ok(Preview { files, widens_access, refusal: start_refusal(member, None), ..Preview::default() });
     };
 
-    let reversal = Reversal::of(present, &set.files.config).map_err(|_| Reason::Uneditable)?;
-    let keeps_data_dir = data_dir(&reversal.known_good) == data_dir(present);
+    let file_revert = FileRevert::of(present, &set.files.config).map_err(|_| Reason::Uneditable)?;
+    let keeps_data_dir = data_dir(&file_revert.known_good) == data_dir(present);
     let lacks_data = !matches!(input.inspection.data, None | Some(Data::Present(_)));
-    if lacks_data && keeps_data_dir && wal_dir(&reversal.known_good) == wal_dir(present) {
+    if lacks_data && keeps_data_dir && wal_dir(&file_revert.known_good) == wal_dir(present) {
         return Err(Reason::NoData);
     }
     if !keeps_data_dir && data_dir(present) == member.record.data_dir {
         facts.data = DataChoice::Present;
     }
 
-    let Reverted { config, kept } = reverted(&reversal, &facts)?;
-    let mut files: Vec<String> = reversal.changed_files(&config).iter().map(|file| file.path.clone()).collect();
+    let Reverted { config, kept } = reverted(&file_revert, &facts)?;
+    let mut files: Vec<String> = file_revert.changed_files(&config).iter().map(|file| file.path.clone()).collect();
     let present_files = FileSet::of(member).unwrap_or_default();
     files.extend(changed_tls_paths(&present_files, &set.files, input.now));
     files.extend(blocking_directories(member, &set.files).into_iter().map(|(path, ..)| path.clone()));

@@ -10,6 +10,7 @@ mod container;
 mod edit;
 mod env_file;
 mod facts;
+mod file_revert;
 mod inline;
 mod manifest;
 mod mounts;
@@ -17,7 +18,6 @@ mod needs;
 mod quadlet;
 mod read;
 mod resolve;
-mod reversal;
 mod secrets;
 pub(crate) mod settings;
 #[cfg(test)]
@@ -29,11 +29,11 @@ mod yaml;
 use crate::plan::steps::accounts;
 use crate::plan::steps::files::Ownership;
 pub(crate) use facts::{Assignments, Directives};
+pub(crate) use file_revert::FileRevert;
 use quorate_domain::clusters::DEFAULT_UNIT;
 use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN_CONTENT, DROP_IN_PATH, UNIT, UNIT_PATH};
 pub(crate) use read::ReadError;
 use resolve::{Context, ResolvedConfig};
-pub(crate) use reversal::Reversal;
 use std::collections::BTreeMap;
 
 /// A setting by its flag name, such as `peer-cert-file`, and its new value. `None` unsets it.

@@ -1,6 +1,6 @@
 //! Turns the difference between two configurations into actions on the host.
 
-use crate::plan::config::{ConfigFile, FileRole, MemberConfig, Reversal};
+use crate::plan::config::{ConfigFile, FileRevert, FileRole, MemberConfig};
 use crate::plan::effect::{Action, Condition, Effect, Run};
 use crate::plan::service::container::ContainerService;
 use crate::plan::service::static_pod::{self, StaticPod};
@@ -30,7 +30,7 @@ impl MemberConfig {
     }
 }
 
-impl Reversal {
+impl FileRevert {
     /// Saves the present files, and replaces them with `after`.
     pub fn write(&self, after: &MemberConfig, token: &str) -> ReversibleActions {
         let (mut before, mut emptied) = (self.present.clone(), after.files().to_vec());

@@ -35,7 +35,7 @@ use crate::monitoring::findings::Protection;
 use quorate_domain::etcd::settings::{Settings, duration_nanos};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::monitoring::diagnosis::{CauseKind, Firewall, HostCommand, Listener};
-use quorate_domain::monitoring::findings::Reversion;
+use quorate_domain::monitoring::findings::RevertPreview;
 use quorate_domain::{HostId, Severity, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -177,7 +177,7 @@ pub struct MemberDiagnosis {
     #[serde(skip)]
     pub differences: Differences,
     #[serde(skip)]
-    pub reversion: Option<Reversion>,
+    pub revert_preview: Option<RevertPreview>,
 }
 
 /// The settings that a finding can propose to change.

@@ -56,5 +56,5 @@ pub use suspects::Suspects;
 
 use quorate_domain::Severity;
 use quorate_domain::monitoring::findings::{
-    Alert, Detail, Finding, FindingCode, FindingStatus, Input, Inspection, Reversion, Thresholds,
+    Alert, Detail, Finding, FindingCode, FindingStatus, Input, Inspection, RevertPreview, Thresholds,
 };

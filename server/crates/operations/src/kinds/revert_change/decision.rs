@@ -6,12 +6,12 @@ use super::quorum::Roles;
 use super::{Refusal, Revert, marker_name};
 use crate::diagnosis::InspectedMember;
 use crate::diagnosis::known_good::{FileSet, KnownGoodSet, revert_target};
-use crate::diagnosis::reversions::lacks_binary;
 use crate::diagnosis::revert::{self, CaFiles, Reverted};
+use crate::diagnosis::revert_previews::lacks_binary;
 use crate::error::CallError;
 use crate::inspection::Directories;
 use crate::inspection::survivor;
-use crate::plan::config::{MemberConfig, Reversal};
+use crate::plan::config::{FileRevert, MemberConfig};
 use crate::plan::steps::HOST_DIR;
 use crate::shared::membership::{ClusterMember, PlanningContext};
 use futures::future::join_all;
@@ -69,7 +69,7 @@ struct Found<'a> {
     host: &'a Host,
     present: Option<&'a MemberConfig>,
     /// `None` for a member that is not reverted.
-    revert: Option<(Target<'a>, Reversal)>,
+    revert: Option<(Target<'a>, FileRevert)>,
     /// The directories of the known-good files, or else of the present ones.
     directories: Directories,
     data: Option<StoredData>,
@@ -111,10 +111,10 @@ impl Inputs<'_> {
         let files: Vec<(&String, FileSet)> = found.iter().map(|one| (one.name(), future_files(one, &voting))).collect();
         let mut reverts = Vec::new();
         for one in &found {
-            let Some((target, reversal)) = &one.revert else { continue };
+            let Some((target, file_revert)) = &one.revert else { continue };
             let peers = files.iter().filter(|(name, _)| *name != one.name()).map(|(_, files)| files).collect();
             let result = match &membership {
-                Ok(membership) => Box::pin(self.revert(one, (*target, reversal), membership, peers, &voting)).await,
+                Ok(membership) => Box::pin(self.revert(one, (*target, file_revert), membership, peers, &voting)).await,
                 Err(reason) => Err((*reason).into()),
             };
             match result {
@@ -202,11 +202,11 @@ impl Inputs<'_> {
             (member.inspection.connection.as_deref().ok_or("not connected")?, member.inspection.config());
         let revert = match target {
             Some(target) => {
-                Some((target, Reversal::read(host, &member.record.layout, &target.set.files.config).await?))
+                Some((target, FileRevert::read(host, &member.record.layout, &target.set.files.config).await?))
             }
             None => None,
         };
-        let Some(config) = revert.as_ref().map(|(_, reversal)| &reversal.known_good).or(present) else {
+        let Some(config) = revert.as_ref().map(|(_, file_revert)| &file_revert.known_good).or(present) else {
             return Ok(None);
         };
 
@@ -302,7 +302,7 @@ impl Inputs<'_> {
     async fn revert(
         &self,
         one: &Found<'_>,
-        (target, reversal): (Target<'_>, &Reversal),
+        (target, file_revert): (Target<'_>, &FileRevert),
         (cluster, members): &Membership,
         peers: Vec<&FileSet>,
         voting: &[String],
@@ -324,7 +324,7 @@ impl Inputs<'_> {
             data: choice,
             is_containerized: record.layout.is_containerized(),
         };
-        let Reverted { config, mut kept } = revert::reverted(reversal, &facts)?;
+        let Reverted { config, mut kept } = revert::reverted(file_revert, &facts)?;
         let config =
             config.without_host_variables(&self.new_variables(one.member, set)).map_err(|_| Reason::Uneditable)?;
 
@@ -360,7 +360,7 @@ impl Inputs<'_> {
             token,
         };
         let tls = Box::pin(tls.revert()).await?;
-        let mut paths: Vec<String> = reversal.changed_files(&config).iter().map(|file| file.path.clone()).collect();
+        let mut paths: Vec<String> = file_revert.changed_files(&config).iter().map(|file| file.path.clone()).collect();
         // The kubelet applies a manifest at once, but the console's edit only at a restart.
         let edits_manifest = record.layout.is_static_pod() && !paths.is_empty();
         paths.extend(tls.paths);
@@ -375,12 +375,12 @@ impl Inputs<'_> {
 
         let mut checks = self.checks(one, set, choice, &paths).await?;
         checks.extend(self.access_check(one.member, &config, known_good, tls.cas));
-        let mut watched = reversal.watched_paths();
+        let mut watched = file_revert.watched_paths();
         watched.extend(tls.watched);
         Ok(Revert {
             name: record.name.clone(),
             settings: one.present.map(|present| revert::changed_settings(present, &config)).unwrap_or_default(),
-            files: reversal.write(&config, token).then(tls.work),
+            files: file_revert.write(&config, token).then(tls.work),
             unchanged_guard: host::unchanged_guard(one.host, &watched).await?,
             checks,
             config,

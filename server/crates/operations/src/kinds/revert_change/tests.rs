@@ -1,20 +1,20 @@
 use super::*;
 use crate::diagnosis::sample::stopped_members;
-use crate::plan::config::Reversal;
+use crate::plan::config::FileRevert;
 use crate::shared::membership::sample;
 
 const KNOWN_GOOD: &str = "name: a\ndata-dir: /var/lib/etcd\n";
 
 fn revert(name: &str, restart: Restart) -> Revert {
     let present = MemberConfig::from_yaml(&format!("{KNOWN_GOOD}snapshot-count: 1\n"));
-    let reversal = Reversal::of(&present, MemberConfig::from_yaml(KNOWN_GOOD).files()).unwrap();
+    let file_revert = FileRevert::of(&present, MemberConfig::from_yaml(KNOWN_GOOD).files()).unwrap();
     Revert {
         name: name.into(),
-        files: reversal.write(&reversal.known_good, "tok"),
+        files: file_revert.write(&file_revert.known_good, "tok"),
         unchanged_guard: Effect::Guard { condition: Condition::exists("/etc"), otherwise: "edited".into() }.into(),
-        paths: reversal.changed_files(&reversal.known_good).iter().map(|file| file.path.clone()).collect(),
-        settings: crate::diagnosis::revert::changed_settings(&present, &reversal.known_good),
-        config: reversal.known_good,
+        paths: file_revert.changed_files(&file_revert.known_good).iter().map(|file| file.path.clone()).collect(),
+        settings: crate::diagnosis::revert::changed_settings(&present, &file_revert.known_good),
+        config: file_revert.known_good,
         kept: Vec::new(),
         restart,
         checks: Vec::new(),

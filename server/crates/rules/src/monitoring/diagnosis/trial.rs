@@ -40,7 +40,7 @@ impl MemberDiagnosis {
                 let source = source.unwrap_or_else(|| format!("its settings are in {}", next.file));
                 let evidence = format!("a trial start of etcd fails with “{error}” ({source}){pending}");
                 let evidence = hide_misplaced_values(&evidence, &next.settings);
-                let cause = match reversal(error, next, running) {
+                let cause = match setting_revert(error, next, running) {
                     Some(repair) => Cause {
                         advice:
                             "Correct the setting, or run the repair to put back the value that the member runs with"
@@ -59,7 +59,7 @@ impl MemberDiagnosis {
 }
 
 /// Puts back the running value, if exactly one edited setting is to blame.
-fn reversal(error: &str, next: &NextStartConfig, running: &Settings) -> Option<Repair> {
+fn setting_revert(error: &str, next: &NextStartConfig, running: &Settings) -> Option<Repair> {
     let [name] = suspects(error, next, Some(running))[..] else { return None };
     let before = running.get(name);
     // Of a YAML file's earlier settings, only those that etcd logged are known.

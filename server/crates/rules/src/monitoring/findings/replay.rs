@@ -1,6 +1,8 @@
 //! The input of the rules in a form that a support bundle can hold and a test can evaluate again.
 
-use super::{ClusterObservation, Comparison, Evaluation, Inspection, Investigation, Reversion, Thresholds, evaluate};
+use super::{
+    ClusterObservation, Comparison, Evaluation, Inspection, Investigation, RevertPreview, Thresholds, evaluate,
+};
 use crate::clusters::at_work::AtWork;
 use crate::clusters::expected::Losses;
 use crate::monitoring::changes::Differences;
@@ -29,8 +31,8 @@ pub struct RuleInput {
     hosts: Vec<(Option<MemberInput>, Option<Tuning>)>,
     #[serde(default)]
     differences: Vec<Differences>,
-    #[serde(default)]
-    reversions: Vec<Option<Reversion>>,
+    #[serde(default, rename = "reversions")]
+    revert_previews: Vec<Option<RevertPreview>>,
     console_remedy: Option<Remedy>,
     investigation: Investigation,
     activity: Vec<(MemberActivity, Vec<LinkQuality>)>,
@@ -56,7 +58,7 @@ impl RuleInput {
             inspection: observed.inspection.cloned(),
             diagnosis: observed.diagnosis.cloned(),
             differences: hosts.clone().map(|host| host.differences.clone()).collect(),
-            reversions: hosts.clone().map(|host| host.reversion.clone()).collect(),
+            revert_previews: hosts.clone().map(|host| host.revert_preview.clone()).collect(),
             hosts: hosts.map(|host| (host.input.as_deref().map(MemberInput::redacted), host.tuning)).collect(),
             console_remedy: observed.diagnosis.and_then(|diagnosis| Some(diagnosis.console.as_ref()?.remedy.clone())),
             investigation: observed.investigation.clone(),
@@ -109,7 +111,7 @@ impl RuleInput {
                 (member.causes, member.tuning) = (input.map(|input| input.causes()).unwrap_or_default(), tuning);
             }
             diagnosis.members.iter_mut().zip(self.differences).for_each(|(member, all)| member.set_differences(all));
-            diagnosis.members.iter_mut().zip(self.reversions).for_each(|(member, it)| member.reversion = it);
+            diagnosis.members.iter_mut().zip(self.revert_previews).for_each(|(member, it)| member.revert_preview = it);
             diagnosis.console.iter_mut().zip(self.console_remedy).for_each(|(cause, remedy)| cause.remedy = remedy);
         }
 

@@ -37,13 +37,13 @@ impl Cluster {
     /// The member has started with a change of this setting that has never worked.
     fn changed(mut self, index: usize, setting: &str) -> Self {
         let member = &mut self.diagnosis.members[index];
-        member.reversion = Some(Reversion {
+        member.revert_preview = Some(RevertPreview {
             member: member.member.clone(),
             files: vec![FILE.into()],
             settings: vec![setting.into()],
             has_config: true,
             has_never_worked: true,
-            ..Reversion::default()
+            ..RevertPreview::default()
         });
         let at = Some(self.view.taken_at);
         member.differences.facts =
@@ -56,9 +56,9 @@ impl Cluster {
         self
     }
 
-    fn with(mut self, index: usize, change: impl FnOnce(&mut Reversion, &mut Difference)) -> Self {
+    fn with(mut self, index: usize, change: impl FnOnce(&mut RevertPreview, &mut Difference)) -> Self {
         let member = &mut self.diagnosis.members[index];
-        change(member.reversion.as_mut().unwrap(), &mut member.differences.facts[0]);
+        change(member.revert_preview.as_mut().unwrap(), &mut member.differences.facts[0]);
         self
     }
 
@@ -132,7 +132,7 @@ fn cause_that_the_change_cannot_explain_keeps_its_own_fix() {
         assert_eq!(member_down().changed(2, setting).failing(2, kind).reverted(), [2], "{kind:?}");
     }
 
-    let with_unit = || member_down().with(2, |reversion, _| reversion.has_service = true);
+    let with_unit = || member_down().with(2, |preview, _| preview.has_service = true);
     assert_eq!(member_down().failing(2, K::Unit).offer(), None);
     assert_eq!(with_unit().failing(2, K::Unit).reverted(), [2]);
     let mut two_causes = with_unit();
@@ -152,8 +152,8 @@ fn repair_gives_way_only_if_its_setting_returns() {
 
 #[test]
 fn new_host_wide_variable_is_a_suspect_without_a_changed_file() {
-    let cluster = member_down().with(2, |reversion, fact| {
-        (reversion.files, reversion.variables) = (Vec::new(), vec!["HTTP_PROXY".into()]);
+    let cluster = member_down().with(2, |preview, fact| {
+        (preview.files, preview.variables) = (Vec::new(), vec!["HTTP_PROXY".into()]);
         fact.name = "HTTP_PROXY".into();
     });
     assert_eq!(cluster.offer().unwrap().advice, "Revert the change to HTTP_PROXY.");
@@ -166,7 +166,7 @@ fn stopped_member_is_started_although_its_files_have_changed() {
 
 #[test]
 fn change_that_has_worked_is_a_suspect_only_while_it_is_new_and_not_the_consoles() {
-    let known_good = || member_down().with(2, |reversion, _| reversion.has_never_worked = false);
+    let known_good = || member_down().with(2, |preview, _| preview.has_never_worked = false);
     assert_eq!(known_good().reverted(), [2]);
     let changes: [fn(&mut Difference); 4] = [
         |fact| fact.at = fact.at.map(|at| at.plus_millis(-HOUR)),
@@ -185,7 +185,7 @@ fn change_that_has_worked_is_a_suspect_only_while_it_is_new_and_not_the_consoles
 fn working_members_with_the_same_change_are_covered() {
     assert_eq!(member_down().changed(0, "log-level").changed(1, "max-wals").reverted(), [0, 2]);
     for (earlier, expected) in [(24 * HOUR, vec![0, 2]), (24 * HOUR + 1, vec![2])] {
-        let cluster = member_down().changed(0, "log-level").with(0, |reversion, _| reversion.worked_at.0 -= earlier);
+        let cluster = member_down().changed(0, "log-level").with(0, |preview, _| preview.worked_at.0 -= earlier);
         assert_eq!(cluster.reverted(), expected);
     }
 }
@@ -224,7 +224,7 @@ fn revert_is_never_the_fix_for_rejected_clients() {
 
 #[test]
 fn no_finding_offers_a_revert_that_widens_access() {
-    let widening = |cluster: Cluster, index| cluster.with(index, |reversion, _| reversion.widens_access = true);
+    let widening = |cluster: Cluster, index| cluster.with(index, |preview, _| preview.widens_access = true);
     let cluster = widening(member_down(), 2);
     assert_eq!(cluster.offer(), None);
     assert!(cluster.observe(evaluate).findings.iter().any(|finding| finding.evidence.contains("would widen access")));
@@ -266,40 +266,40 @@ fn removal_of_a_used_v2_api_is_a_warning() {
     let cluster = Cluster::new(3).changed(1, "enable-v2");
     assert_eq!(cluster.observe(v2_finding), None);
 
-    let cluster = cluster.with(1, |reversion, _| reversion.breaks_v2_clients = true);
+    let cluster = cluster.with(1, |preview, _| preview.breaks_v2_clients = true);
     assert_eq!((cluster.offer().unwrap().code, cluster.reverted()), (Code::V2ApiDisabled, vec![1]));
     assert!(blames_files(&cluster.diagnosis.members[1], &[], cluster.view.taken_at));
 }
 
 #[test]
 fn change_that_has_returned_is_reported() {
-    let finding = member_down().with(2, |reversion, _| reversion.has_returned = true).offer().unwrap();
+    let finding = member_down().with(2, |preview, _| preview.has_returned = true).offer().unwrap();
     assert!(finding.advice.contains("was undone before and has returned"), "{finding:?}");
 }
 
 #[test]
 fn change_is_a_suspect_for_an_hour_or_for_as_long_as_it_has_never_worked() {
     for (age, has_never_worked, is_offered) in [(HOUR - 1, false, true), (HOUR, false, false), (HOUR, true, true)] {
-        let mut cluster = member_down().with(2, |reversion, _| reversion.has_never_worked = has_never_worked);
+        let mut cluster = member_down().with(2, |preview, _| preview.has_never_worked = has_never_worked);
         cluster.view.taken_at = cluster.view.taken_at.plus_millis(age);
         let member = &cluster.diagnosis.members[2];
-        let is_applied = has_applied_change(member, member.reversion.as_ref().unwrap(), cluster.view.taken_at);
+        let is_applied = has_applied_change(member, member.revert_preview.as_ref().unwrap(), cluster.view.taken_at);
         assert_eq!(is_applied, is_offered, "{age} {has_never_worked}");
     }
 }
 
 #[test]
 fn revert_removes_a_lack_of_access_only_with_the_file_or_the_service() {
-    let none = Reversion::default;
-    let reversions = [
+    let none = RevertPreview::default;
+    let previews = [
         none(),
-        Reversion { files: vec![FILE.into()], ..none() },
-        Reversion { has_service: true, ..none() },
-        Reversion { has_tls: true, ..none() },
+        RevertPreview { files: vec![FILE.into()], ..none() },
+        RevertPreview { has_service: true, ..none() },
+        RevertPreview { has_tls: true, ..none() },
     ];
     let removes = |kind, remedy| {
         let cause = Cause::new(kind, "it fails", remedy);
-        reversions.each_ref().map(|reversion| removes(reversion, &cause))
+        previews.each_ref().map(|preview| removes(preview, &cause))
     };
 
     let owner = Remedy::Repair(Repair::FileOwner(FILE.into()));
@@ -334,15 +334,14 @@ fn pending_change_is_reverted_only_if_it_is_a_risky_setting_that_has_never_worke
     assert!(!cluster().is_offered_for(risky().with_subject("m2")));
     assert!(!cluster().is_offered_for(Finding { severity: Severity::Advice, ..risky() }));
     assert!(!cluster().is_offered_for(Finding { cause: None, ..risky() }));
-    assert!(!cluster().with(0, |reversion, _| reversion.has_never_worked = false).is_offered_for(risky()));
-    assert!(!cluster().with(0, |reversion, _| reversion.settings.clear()).is_offered_for(risky()));
+    assert!(!cluster().with(0, |preview, _| preview.has_never_worked = false).is_offered_for(risky()));
+    assert!(!cluster().with(0, |preview, _| preview.settings.clear()).is_offered_for(risky()));
 }
 
 #[test]
 fn advice_names_at_most_two_files() {
     let advice = |more: &[&str]| {
-        let cluster =
-            member_down().with(2, |reversion, _| reversion.files.extend(more.iter().map(|&file| file.into())));
+        let cluster = member_down().with(2, |preview, _| preview.files.extend(more.iter().map(|&file| file.into())));
         cluster.offer().unwrap().advice
     };
     assert_eq!(advice(&["/a"]), "Revert the change to /a and /etc/default/etcd.");

@@ -8,7 +8,7 @@ use crate::session::Session;
 use crate::{kinds, rpc};
 use leptos::prelude::*;
 use quorate_domain::live::LiveMessage;
-use quorate_domain::monitoring::findings::Reversion;
+use quorate_domain::monitoring::findings::RevertPreview;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::plural::join_with_and;
 use quorate_domain::{Action, ClusterId};
@@ -16,19 +16,19 @@ use std::convert::identity;
 
 const KIND: OperationKind = OperationKind::RevertChange;
 
-/// A cluster's reversions. They are loaded in the browser, and stay empty for a role that may not read them.
+/// A cluster's revert previews. They are loaded in the browser, and stay empty for a role that may not read them.
 #[derive(Clone, Copy)]
-pub(crate) struct Reversions {
+pub(crate) struct RevertPreviews {
     cluster: StoredValue<ClusterId>,
-    pub(crate) list: RwSignal<Vec<Reversion>>,
+    pub(crate) list: RwSignal<Vec<RevertPreview>>,
     can_read: bool,
     pub(crate) can_run: bool,
 }
 
-impl Reversions {
+impl RevertPreviews {
     pub(crate) fn new(id: &ClusterId) -> Self {
         let session = Session::get();
-        let reversions = Self {
+        let previews = Self {
             cluster: StoredValue::new(id.clone()),
             list: RwSignal::new(Vec::new()),
             can_read: session.can_in(Some(id), Action::CheckHosts),
@@ -36,24 +36,24 @@ impl Reversions {
         };
         let id = id.clone();
         LiveStore::get().keep_current(
-            move || reversions.load(false),
+            move || previews.load(false),
             move |message| match message {
-                LiveMessage::Findings => reversions.load(false),
+                LiveMessage::Findings => previews.load(false),
                 LiveMessage::Operation { summary, .. }
                     if summary.cluster.as_ref() == Some(&id) && !summary.state.is_unfinished() =>
                 {
-                    reversions.load(false);
+                    previews.load(false);
                 }
                 _ => {}
             },
         );
-        reversions
+        previews
     }
 
     /// `inspect` reads the hosts again.
     pub(crate) fn load(self, inspect: bool) {
         if let Some(id) = self.cluster.try_get_value().filter(|_| self.can_read) {
-            refresh_signal(self.list, rpc::findings::reversions(id, inspect), identity);
+            refresh_signal(self.list, rpc::findings::revert_previews(id, inspect), identity);
         }
     }
 
@@ -67,9 +67,9 @@ impl Reversions {
     pub(crate) fn panel(self) -> AnyView {
         let content = move || {
             let all = self.list.get();
-            let line = |reversion: &Reversion| {
-                let members = reversion.members_with_same_change(&all);
-                (members.first() == Some(&reversion.member)).then(|| self.line(reversion, &members))
+            let line = |preview: &RevertPreview| {
+                let members = preview.members_with_same_change(&all);
+                (members.first() == Some(&preview.member)).then(|| self.line(preview, &members))
             };
             let lines: Vec<AnyView> = all.iter().filter_map(line).collect();
             (!lines.is_empty()).then(|| {
@@ -82,19 +82,19 @@ impl Reversions {
         view! { {move || content()} }.into_any()
     }
 
-    fn line(self, reversion: &Reversion, members: &[String]) -> AnyView {
-        let changed = if reversion.settings.is_empty() { &reversion.files } else { &reversion.settings };
-        let changed = [changed.as_slice(), reversion.variables.as_slice()].concat();
+    fn line(self, preview: &RevertPreview, members: &[String]) -> AnyView {
+        let changed = if preview.settings.is_empty() { &preview.files } else { &preview.settings };
+        let changed = [changed.as_slice(), preview.variables.as_slice()].concat();
         let text =
             format!("{}: {} changed. The earlier files last worked ", join_with_and(members), join_with_and(&changed));
-        let note = match (reversion.has_returned, reversion.has_never_worked) {
+        let note = match (preview.has_returned, preview.has_never_worked) {
             (true, _) => ". This change was undone before and has returned.",
             (false, true) => ". etcd has not worked with the present files yet.",
             (false, false) => ".",
         };
-        let warning = reversion.widens_access.then_some(" A revert would widen access.");
+        let warning = preview.widens_access.then_some(" A revert would widen access.");
         let button = self.can_run.then(|| revert_button(self.review_path(members)));
-        view! { <li><p>{text}{time::ago(reversion.worked_at)}{note}{warning}</p>{button}</li> }.boxed()
+        view! { <li><p>{text}{time::ago(preview.worked_at)}{note}{warning}</p>{button}</li> }.boxed()
     }
 }
 

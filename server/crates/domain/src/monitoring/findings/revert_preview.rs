@@ -9,7 +9,7 @@ const ROLLOUT_MILLIS: u64 = 24 * 60 * 60_000;
 /// What a revert would put back on one member. It has only names, and no values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Reversion {
+pub struct RevertPreview {
     pub member: String,
     /// When the member last worked with the files that would return.
     pub worked_at: Timestamp,
@@ -33,7 +33,7 @@ pub struct Reversion {
     pub widens_access: bool,
 }
 
-impl Reversion {
+impl RevertPreview {
     /// The names of the members in `all` that have the same change, including this one.
     pub fn members_with_same_change<'a>(&self, all: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
         let is_same = |other: &&Self| {
@@ -53,11 +53,11 @@ mod tests {
 
     #[test]
     fn certificates_of_other_names_are_the_same_change() {
-        let change = |member: &str, has_tls| Reversion {
+        let change = |member: &str, has_tls| RevertPreview {
             member: member.into(),
             files: vec![format!("/etc/etcd/{member}")],
             has_tls,
-            ..Reversion::default()
+            ..RevertPreview::default()
         };
         let all = [change("a", true), change("b", true), change("c", false)];
         assert_eq!(all[0].members_with_same_change(&all), ["a", "b"]);

@@ -4,13 +4,13 @@ use crate::diagnosis::known_good::{Circumstances, FileSet, Histories, History, K
 use crate::diagnosis::{InspectedCluster, InspectedMember};
 use crate::error::CallError;
 use crate::inspection::Inspection;
-use crate::plan::config::{FileRole, MemberConfig, Reversal};
+use crate::plan::config::{FileRevert, FileRole, MemberConfig};
 use crate::plan::effect::{ClusterTarget, MemberTarget};
 use crate::planner::Planner;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::settings::is_true;
-use quorate_domain::monitoring::findings::Reversion;
+use quorate_domain::monitoring::findings::RevertPreview;
 use quorate_remote::{Command, Host};
 use quorate_rules::monitoring::changes::Topic;
 use quorate_rules::monitoring::diagnosis::Diagnosis;
@@ -35,7 +35,7 @@ impl Planner {
     }
 
     /// A removed package takes the binary along with the unit. Without the unit, an inspection cannot find the binary.
-    pub async fn drop_reversions_without_binary(
+    pub async fn drop_revert_previews_without_binary(
         &self,
         record: &ClusterRecord,
         diagnosis: &mut Diagnosis,
@@ -43,13 +43,13 @@ impl Planner {
         histories: &Histories,
     ) {
         for (member, result) in inspected.0.iter().zip(&mut diagnosis.members) {
-            if result.reversion.is_some()
+            if result.revert_preview.is_some()
                 && let Inspection { config: Err(_), connection: Some(host), .. } = &member.inspection
                 && let Some(set) = histories.sets(record).get(&result.member).and_then(|sets| sets.first())
-                && let Ok(reversal) = Reversal::read(host, &member.record.layout, &set.files.config).await
-                && lacks_binary(host, &reversal.known_good).await.unwrap_or(false)
+                && let Ok(file_revert) = FileRevert::read(host, &member.record.layout, &set.files.config).await
+                && lacks_binary(host, &file_revert.known_good).await.unwrap_or(false)
             {
-                result.reversion = None;
+                result.revert_preview = None;
             }
         }
     }
@@ -65,7 +65,7 @@ pub(crate) async fn lacks_binary(host: &Host, config: &MemberConfig) -> Result<b
 }
 
 impl Histories {
-    /// Takes in an inspection, and gives each member of its `diagnosis` its reversion.
+    /// Takes in an inspection, and gives each member of its `diagnosis` its revert preview.
     pub fn compare(
         &mut self,
         diagnosis: &mut Diagnosis,
@@ -89,7 +89,8 @@ impl Histories {
                 history.has_v2_keys = *has_keys;
             }
 
-            result.reversion = reversion(member, &inspected.0, present.as_ref(), sets, history, circumstances);
+            result.revert_preview =
+                revert_preview(member, &inspected.0, present.as_ref(), sets, history, circumstances);
             if blames_files(result, circumstances.failures, now) {
                 history.blame(is_known_good, now);
             }
@@ -98,14 +99,14 @@ impl Histories {
 }
 
 /// `None` if nothing would return, or if the plan would refuse.
-fn reversion(
+fn revert_preview(
     member: &InspectedMember,
     members: &[InspectedMember],
     present: Option<&FileSet>,
     sets: &[KnownGoodSet],
     history: &History,
     circumstances: &Circumstances<'_>,
-) -> Option<Reversion> {
+) -> Option<RevertPreview> {
     let (name, newest) = (&member.record.name, sets.first()?);
     // Most inspections of a healthy member do not read the host-wide variables.
     let reading = circumstances.readings.get(name).filter(|_| !member.diagnosis.causes.is_empty());
@@ -126,7 +127,7 @@ fn reversion(
     let changed = Vec::from_iter(config.filter(|file| preview.files.contains(&file.path)));
     let has_tls =
         target.files.tls_paths().chain(target.files.directories.keys()).any(|path| preview.files.contains(path));
-    Some(Reversion {
+    Some(RevertPreview {
         member: name.clone(),
         worked_at: target.worked_at,
         has_service: changed.iter().any(|file| !matches!(file.role, FileRole::Environment | FileRole::Yaml)),

@@ -19,7 +19,7 @@ const UNIT_DIRECTORIES: [&str; 4] =
     ["/etc/systemd/system", "/etc/systemd/system.control", "/run/systemd/system", "/run/systemd/system.control"];
 const GENERATED: &str = "/run/systemd/generator";
 
-pub(crate) struct Reversal {
+pub(crate) struct FileRevert {
     /// The known-good files on today's host, with the present form of those that must stay.
     pub known_good: MemberConfig,
     /// The present files that `known_good` replaces, or would load although it lacks them.
@@ -28,7 +28,7 @@ pub(crate) struct Reversal {
 }
 
 #[quorate_macros::boxed_futures]
-impl Reversal {
+impl FileRevert {
     pub async fn read(host: &Host, layout: &Layout, known_good: &[ConfigFile]) -> Result<Self, ReadError> {
         let mut context = Context { image_settings: layout.image_settings.clone(), ..Context::default() };
         if layout.is_static_pod() {
@@ -54,8 +54,8 @@ impl Reversal {
         for pattern in draft.known_good.context.matches.keys() {
             found.extend(read::parse(&read::run(host, &["pattern", pattern]).await?, FileRole::Environment));
         }
-        let reversal = Self::new(&layout.unit, known_good, &found, context).map_err(ReadError::Files)?;
-        Ok(Self { known_good: Box::pin(reversal.known_good.with_resolved_volumes(host)).await?, ..reversal })
+        let file_revert = Self::new(&layout.unit, known_good, &found, context).map_err(ReadError::Files)?;
+        Ok(Self { known_good: Box::pin(file_revert.known_good.with_resolved_volumes(host)).await?, ..file_revert })
     }
 
     /// Takes a file that `present` does not load for a missing one.
@@ -128,7 +128,7 @@ impl Reversal {
         changed.chain(created).collect()
     }
 
-    /// The paths and patterns at which an edit would outdate this reversal.
+    /// The paths and patterns at which an edit would outdate this revert.
     pub fn watched_paths(&self) -> BTreeSet<String> {
         let files = self.known_good.files.iter().chain(&self.present).filter(|file| !file.path.starts_with(GENERATED));
         // The pending copy of a manifest exists only between an edit and a restart.
