@@ -5,7 +5,7 @@ mod claims;
 pub(crate) mod drift;
 pub mod known_good;
 mod links;
-mod reading;
+mod profile_facts;
 pub(crate) mod revert;
 pub(crate) mod revert_previews;
 #[cfg(test)]
@@ -15,7 +15,7 @@ mod trial;
 mod volumes;
 
 use crate::planner::turns::join_hosts;
-pub use reading::ReadingRequest;
+pub use profile_facts::ReadingRequest;
 
 use crate::error::CallError;
 use crate::inspection::process::data_users_argv;

@@ -37,8 +37,8 @@ pub(super) fn revert_previews(diagnosis: Option<&Diagnosis>) -> Vec<RevertPrevie
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {
-    /// Gives each member of `diagnosis` its revert preview, even if the database cannot be written. `before` is the view with
-    /// which the inspection began.
+    /// Gives each member of `diagnosis` its revert preview, even if the database cannot be written. `before` is the
+    /// view with which the inspection began.
     pub(super) async fn compare_with_known_good_files(
         &self,
         record: &ClusterRecord,

@@ -5,7 +5,7 @@
 mod clients;
 mod stages;
 
-use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
+use super::tls::{Node, Restart, TlsInspection, console_step, create_ca};
 use crate::error::PlanError;
 use crate::plan::config::MemberConfig;
 use crate::plan::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
@@ -27,21 +27,23 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
-    let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
+    let inspection = TlsInspection::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
-    build_plan(&survey, &params)
+    build_plan(&inspection, &params)
 }
 
-fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError> {
-    let mut plan = survey.plan(OperationKind::EnableTls, "enable TLS", params)?;
+fn build_plan(inspection: &TlsInspection, params: &TlsParams) -> Result<Plan, PlanError> {
+    let mut plan = inspection.plan(OperationKind::EnableTls, "enable TLS", params)?;
     plan.checks.extend(
-        survey.unreadable_member_checks(Verdict::Fail, "Every member needs a certificate. Fix this problem first"),
+        inspection.unreadable_member_checks(Verdict::Fail, "Every member needs a certificate. Fix this problem first"),
     );
-    plan.checks.extend(survey.rolling_restart_checks());
-    plan.checks.extend(survey.ca_check(CaSlot::Current));
-    let initial_cluster = membership::initial_cluster(&survey.context, &[], &[]).replace("=http://", "=https://");
+    plan.checks.extend(inspection.rolling_restart_checks());
+    plan.checks.extend(inspection.ca_check(CaSlot::Current));
+    let initial_cluster = membership::initial_cluster(&inspection.context, &[], &[]).replace("=http://", "=https://");
     let mut members = Vec::new();
-    for (node, cluster_member) in survey.nodes.iter().filter_map(|node| Some((node, survey.cluster_member(node)?))) {
+    for (node, cluster_member) in
+        inspection.nodes.iter().filter_map(|node| Some((node, inspection.cluster_member(node)?)))
+    {
         match MigrationStages::new(
             &node.config,
             &cluster_member.listed.client_urls,
@@ -55,14 +57,15 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
             }
         }
     }
-    plan.checks
-        .extend(members.iter().flat_map(|member| [member.peer_url_check(survey), member.ca_check(survey)]).flatten());
+    plan.checks.extend(
+        members.iter().flat_map(|member| [member.peer_url_check(inspection), member.ca_check(inspection)]).flatten(),
+    );
     if members.is_empty() {
         return Ok(plan);
     }
-    let (target, records) = (survey.target(), survey.context.records_without(&[]));
-    let mut migration = TlsMigration { survey, token: &params.token, target, records, steps: Vec::new() };
-    migration.steps.extend(create_ca(survey, CaSlot::Current));
+    let (target, records) = (inspection.target(), inspection.context.records_without(&[]));
+    let mut migration = TlsMigration { inspection, token: &params.token, target, records, steps: Vec::new() };
+    migration.steps.extend(create_ca(inspection, CaSlot::Current));
     migration.serve_http_and_https(&members);
     migration.switch_console_to_https();
     migration.switch_peers_to_https(&members);
@@ -74,7 +77,7 @@ fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError>
                        client while it waits for you to move them";
         plan.warnings.push(Warning::Cost(warning.into()));
     }
-    plan.confirm = survey.restart_stops_writes().then(|| survey.context.record.name.clone());
+    plan.confirm = inspection.restart_stops_writes().then(|| inspection.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
@@ -108,10 +111,10 @@ impl MigratingMember<'_> {
         names.into_iter().filter(|name| !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).collect()
     }
 
-    fn peer_url_check(&self, survey: &TlsSurvey) -> Option<Check> {
+    fn peer_url_check(&self, inspection: &TlsInspection) -> Option<Check> {
         let peer_urls = &self.cluster_member.listed.peer_urls;
         let learners_are_safe =
-            survey.context.observation.as_ref().is_ok_and(|observation| observation.can_update_learner_peer_url());
+            inspection.context.observation.as_ref().is_ok_and(|observation| observation.can_update_learner_peer_url());
         let (kind, message, advice) = if !self.has_plain_peer_url() {
             return None;
         } else if peer_urls.len() > 1 {
@@ -128,19 +131,20 @@ impl MigratingMember<'_> {
 
     /// Returns a failed check if the member has a certificate that the console's CA did not issue, and the migration
     /// would overwrite that certificate or use it together with new certificates.
-    fn ca_check(&self, survey: &TlsSurvey) -> Option<Check> {
+    fn ca_check(&self, inspection: &TlsInspection) -> Option<Check> {
         let (files, config) = (&self.node.files, &self.node.config);
         let paths = files.pairs.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
         let mut paths = paths.chain(files.trust.iter().map(|file| &file.path));
         let overwritten = self.needs_tls_files()
             && paths.any(|path| [MANAGED_CA_PATH, MANAGED_CERTIFICATE_PATH, MANAGED_KEY_PATH].contains(&path.as_str()));
         let is_side_incomplete = |side: TlsSide| {
-            let console_uses_http = side == TlsSide::Client && survey.context.record.scheme == Scheme::Http;
-            console_uses_http || survey.nodes.iter().any(|node| !uses_tls(&node.config, side))
+            let console_uses_http = side == TlsSide::Client && inspection.context.record.scheme == Scheme::Http;
+            console_uses_http || inspection.nodes.iter().any(|node| !uses_tls(&node.config, side))
         };
         let affected = |side: &TlsSide| uses_tls(config, *side) && (overwritten || is_side_incomplete(*side));
-        let issued_by_console_ca =
-            |pem: &str| survey.pki.current.as_ref().is_some_and(|ca| quorate_pki::trusts(&ca.pem, pem, survey.now));
+        let issued_by_console_ca = |pem: &str| {
+            inspection.pki.current.as_ref().is_some_and(|ca| quorate_pki::trusts(&ca.pem, pem, inspection.now))
+        };
         let pair =
             files.pairs.iter().find(|pair| pair.sides.iter().any(affected) && !issued_by_console_ca(&pair.info.pem))?;
         let message =
@@ -156,7 +160,7 @@ impl MigratingMember<'_> {
 }
 
 struct TlsMigration<'a> {
-    survey: &'a TlsSurvey,
+    inspection: &'a TlsInspection,
     token: &'a str,
     target: ClusterTarget,
     records: Vec<ClusterMemberRecord>,
@@ -165,12 +169,13 @@ struct TlsMigration<'a> {
 
 impl TlsMigration<'_> {
     fn restart<'r>(&'r self, member: &MigratingMember<'r>, after: &'r ClusterTarget) -> Restart<'r> {
-        let (node, cluster_member, outage) = (member.node, member.cluster_member, self.survey.restart_stops_writes());
+        let (node, cluster_member, outage) =
+            (member.node, member.cluster_member, self.inspection.restart_stops_writes());
         Restart { node, member: cluster_member, before: &self.target, after, outage, token: self.token }
     }
 
     fn add_verify_step(&mut self, key: &str) {
-        let step = membership::verify_step(&self.target, &[], &self.survey.context.learner_names(), self.token);
+        let step = membership::verify_step(&self.target, &[], &self.inspection.context.learner_names(), self.token);
         self.steps.push(Step { key: key.into(), ..step });
     }
 
@@ -201,7 +206,7 @@ impl TlsMigration<'_> {
     /// Switches the console to HTTPS. Its credentials and URLs change in one step, because the console sends no
     /// password over HTTP once a CA is configured.
     fn switch_console_to_https(&mut self) {
-        let (record, pki) = (&self.survey.context.record, &self.survey.pki);
+        let (record, pki) = (&self.inspection.context.record, &self.inspection.pki);
         let access = record.access.clone().unwrap_or_else(|| credentials_id(&record.name, self.token));
         let before = self.records.clone();
         self.records.iter_mut().for_each(|member| member.client_url = to_https(&member.client_url));
@@ -239,7 +244,7 @@ impl TlsMigration<'_> {
                 let call = MemberCall::UpdatePeer {
                     member: member_ref.clone(),
                     to: to.into(),
-                    outage: self.survey.restart_stops_writes(),
+                    outage: self.inspection.restart_stops_writes(),
                 };
                 vec![membership::member_call_action(&self.target, call), ClusterUpdate::members(records.to_vec())]
             };
@@ -285,11 +290,11 @@ fn rewrite_config(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{failure_text, keys, plain, survey_with_tls};
+    use crate::kinds::tls::sample::{failure_text, inspection_with_tls, keys, plain};
     use crate::shared::membership::sample;
 
-    fn plan_for(survey: &TlsSurvey) -> Plan {
-        build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })
+    fn plan_for(inspection: &TlsInspection) -> Plan {
+        build_plan(inspection, &TlsParams { cluster: inspection.context.record.id.clone(), token: "tok".into() })
             .expect("a plan")
     }
 
@@ -317,11 +322,11 @@ pub(crate) mod tests {
 
     #[test]
     fn member_that_already_serves_tls_needs_the_same_ca() {
-        let mut survey = survey_with_tls();
+        let mut inspection = inspection_with_tls();
         let listener = [("listen-client-urls", Some("https://10.77.0.12:2379".to_owned()))];
-        survey.nodes[0].config = survey.nodes[0].config.with(&listener).expect("editable");
-        assert_eq!(failure_text(&plan_for(&survey)), "");
-        survey.pki.current = None;
-        assert!(failure_text(&plan_for(&survey)).contains("Import that CA"));
+        inspection.nodes[0].config = inspection.nodes[0].config.with(&listener).expect("editable");
+        assert_eq!(failure_text(&plan_for(&inspection)), "");
+        inspection.pki.current = None;
+        assert!(failure_text(&plan_for(&inspection)).contains("Import that CA"));
     }
 }

@@ -1,14 +1,16 @@
 //! Installs etcd on new hosts and starts a cluster.
 //!
 //! A running etcd or an existing `member/` directory fails a check and is never changed. A rollback restores the state
-//! that the survey found.
+//! that the inspection found.
 
 use crate::error::PlanError;
 use crate::plan::effect::{ClusterTarget, Effect, MemberTarget};
 use crate::plan::{Plan, Warning};
 use crate::planner::Planner;
 use crate::shared::certificates;
-use crate::shared::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
+use crate::shared::provision::{
+    self, Blueprint, Provision, ProvisionInspection, ResolvedRelease, login, same_machine_checks,
+};
 use quorate_domain::clusters::Scheme;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::etcd::version::{IssueSeverity, Version};
@@ -26,8 +28,8 @@ pub(super) use steps::{agreement_step, create_ca_step, register_step, verify_ste
 const KIND: OperationKind = OperationKind::InstallCluster;
 
 pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Plan, PlanError> {
-    let InstallInspection { params, hosts, survey, release } = inspect(planner, params, None).await?;
-    let mut checks = survey.checks(&params, &hosts);
+    let InstallInspection { params, hosts, host_inspection, release } = inspect(planner, params, None).await?;
+    let mut checks = host_inspection.checks(&params, &hosts);
     checks.extend(release.checks.iter().cloned());
     checks.extend(same_machine_checks(&hosts));
     checks.extend(backup_check(planner, params.daily_backup || params.continuous_backup()).await);
@@ -35,7 +37,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     let mut plan = Plan {
         cluster_name: params.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-        steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
+        steps: steps::build(&params, &Provision::new(&params, &hosts, &host_inspection, &release), &target),
         checks,
         warnings: warnings(&params, &release),
         notes: notes(&params, &release).collect(),
@@ -50,7 +52,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
 pub(super) struct InstallInspection {
     pub params: InstallParams,
     pub hosts: Vec<HostSummary>,
-    pub survey: Survey,
+    pub host_inspection: ProvisionInspection,
     pub release: ResolvedRelease,
 }
 
@@ -66,8 +68,8 @@ pub(super) async fn inspect(
     }
     let hosts = provision::load_hosts(planner, &params.members).await?;
     let blueprints = vec![(Blueprint::standard(&params.data_dir), None); hosts.len()];
-    let survey = provision::survey_hosts(planner, &params, &hosts, blueprints).await;
-    let params = complete_params(planner, params, &hosts, &survey, restored).await?;
+    let host_inspection = provision::inspect_hosts(planner, &params, &hosts, blueprints).await;
+    let params = complete_params(planner, params, &hosts, &host_inspection, restored).await?;
     if planner.clusters.cluster_name_exists(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
@@ -76,8 +78,8 @@ pub(super) async fn inspect(
     if certificates::is_credentials_id_in_use(&planner.clusters.all_clusters().await?, &credentials) {
         return Err(PlanError::field("token", "A cluster that had this name uses this token. Choose another token"));
     }
-    let release = provision::resolve(&params, &survey).await;
-    Ok(InstallInspection { params, hosts, survey, release })
+    let release = provision::resolve(&params, &host_inspection).await;
+    Ok(InstallInspection { params, hosts, host_inspection, release })
 }
 
 /// With an obstacle, leaves continuous backup off in the cluster that `plan` registers, and notes why.
@@ -113,16 +115,16 @@ async fn complete_params(
     planner: &Planner,
     mut params: InstallParams,
     hosts: &[HostSummary],
-    survey: &Survey,
+    host_inspection: &ProvisionInspection,
     restored: Option<Version>,
 ) -> Result<InstallParams, PlanError> {
-    provision::fill_member_defaults(&mut params.members, hosts, survey);
+    provision::fill_member_defaults(&mut params.members, hosts, host_inspection);
     if params.download_url.is_empty() {
         params.download_url = planner.environment.download_url();
     }
     params.download_url = params.download_url.trim_end_matches('/').to_owned();
     if params.version.is_none() {
-        params.version = Some(provision::default_version(&params, survey, restored).await);
+        params.version = Some(provision::default_version(&params, host_inspection, restored).await);
     }
     params.scheme = Some(params.scheme());
     params.continuous_backup = Some(params.continuous_backup());
@@ -260,15 +262,15 @@ pub(crate) mod tests {
             source,
             ..InstallParams::new("demo", members)
         };
-        let survey = hosts.iter().map(|host| HostFacts { packages: packages.clone(), ..facts(host) });
-        let survey = Survey::from_facts(survey.collect());
+        let host_inspection = hosts.iter().map(|host| HostFacts { packages: packages.clone(), ..facts(host) });
+        let host_inspection = ProvisionInspection::from_facts(host_inspection.collect());
         let release = ResolvedRelease::from_archive(&params, Arch::Amd64, "ab12");
         let target = target(&params);
         Plan {
             cluster_name: params.name.clone(),
             hosts: hosts.iter().map(|h| h.id.clone()).collect(),
-            steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
-            checks: survey.checks(&params, &hosts),
+            steps: steps::build(&params, &Provision::new(&params, &hosts, &host_inspection, &release), &target),
+            checks: host_inspection.checks(&params, &hosts),
             warnings: warnings(&params, &release),
             expected_seconds: 15,
             logins: hosts.iter().map(login).collect(),

@@ -4,7 +4,7 @@
 //! The console's certificate comes first, because the checks of the members need it. One working member follows, and
 //! the others only after a new client and its peers have accepted it.
 
-use super::tls::{Node, TlsSurvey, new_client_check, peer_check, replace_key_pair, write_and_verify_lane};
+use super::tls::{Node, TlsInspection, new_client_check, peer_check, replace_key_pair, write_and_verify_lane};
 use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::error::PlanError;
 use crate::plan::effect::{ClusterTarget, Issuer, PkiWork};
@@ -24,45 +24,50 @@ use quorate_rules::monitoring::diagnosis::Remedy;
 use std::collections::BTreeSet;
 
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {
-    let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
+    let inspection = TlsInspection::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
     let mut down_until_renewed = Vec::new();
-    if survey.context.observation.is_err() || !survey.context.down_member_names().is_empty() {
-        let members = planner.inspect_members(&survey.context.record, &Symptoms::default()).await;
+    if inspection.context.observation.is_err() || !inspection.context.down_member_names().is_empty() {
+        let members = planner.inspect_members(&inspection.context.record, &Symptoms::default()).await;
         let needs_renewal =
             |member: &InspectedMember| member.diagnosis.causes.iter().any(|cause| cause.remedy == Remedy::Renew);
         down_until_renewed.extend(members.into_iter().filter(needs_renewal).map(|member| member.record.name));
     }
-    build_plan(&survey, &params, &down_until_renewed)
+    build_plan(&inspection, &params, &down_until_renewed)
 }
 
 /// `down_until_renewed` names the members that are down because of their certificates.
-fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[String]) -> Result<Plan, PlanError> {
+fn build_plan(
+    inspection: &TlsInspection,
+    params: &RenewParams,
+    down_until_renewed: &[String],
+) -> Result<Plan, PlanError> {
     if params.lifetime_days.is_some_and(|days| !(1..=MAX_LIFETIME_DAYS).contains(&days)) {
         return Err(PlanError::field("lifetime_days", format!("Enter 1 to {MAX_LIFETIME_DAYS} days")));
     }
     params.check_names().map_err(|(field, error)| PlanError::field(field, error))?;
-    check_removed_names(survey, params)?;
-    let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
+    check_removed_names(inspection, params)?;
+    let mut plan = inspection.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
     plan.checks.retain(|check| check.is(CheckKind::MembersConfirmed));
     if !plan.can_start() && !down_until_renewed.is_empty() {
         plan.checks = vec![super::tls::locked_out_check("are not usable")];
     }
     plan.checks.extend(
-        survey.unreadable_member_checks(Verdict::Warn, "The member is left out. Renew again when this is fixed"),
+        inspection.unreadable_member_checks(Verdict::Warn, "The member is left out. Renew again when this is fixed"),
     );
-    let is_due =
-        |info: &CertificateInfo| survey.pki.current.as_ref().is_some_and(|ca| is_renewal_due(info, ca, survey.now));
+    let is_due = |info: &CertificateInfo| {
+        inspection.pki.current.as_ref().is_some_and(|ca| is_renewal_due(info, ca, inspection.now))
+    };
     let should_renew = |info: &CertificateInfo| !params.only_due || is_due(info);
-    let (target, down) = (survey.target(), members_staying_down(survey, down_until_renewed));
+    let (target, down) = (inspection.target(), members_staying_down(inspection, down_until_renewed));
     let (mut lanes, mut failed_checks) = (Vec::new(), Vec::new());
-    for node in &survey.nodes {
+    for node in &inspection.nodes {
         plan.checks.extend(auto_tls_checks(node));
         let mut work = ReversibleActions::default();
         for pair in node.files.pairs.iter().filter(|pair| should_renew(&pair.info)) {
             match with_requested_names(node, pair, params)
-                .and_then(|new| Ok((issuer(survey, node, &new, params)?, new)))
+                .and_then(|new| Ok((issuer(inspection, node, &new, params)?, new)))
             {
                 Ok((issuer, new)) => {
                     if new.info.names != pair.info.names {
@@ -71,7 +76,8 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
                     // An automatic renewal keeps the lifetime that a user chose.
                     let days =
                         params.lifetime_days.or(node.files.lifetime_days_to_preserve(pair).filter(|_| params.only_due));
-                    plan.warnings.extend(lifetime_change_warning(survey, node, pair, &issuer, days).map(Warning::Cost));
+                    plan.warnings
+                        .extend(lifetime_change_warning(inspection, node, pair, &issuer, days).map(Warning::Cost));
                     work = work.then(replace_key_pair(node, &new, issuer, days, &params.token));
                 }
                 Err(check) => failed_checks.push(check),
@@ -80,8 +86,8 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         if !work.actions.is_empty() {
             let lane = if down.iter().any(|name| name == node.name()) {
                 Lane::new(node.location(), work)
-            } else if is_working(survey, node, down_until_renewed) {
-                checked_lane(survey, node, &target, work, &params.token)
+            } else if is_working(inspection, node, down_until_renewed) {
+                checked_lane(inspection, node, &target, work, &params.token)
             } else {
                 write_and_verify_lane(node, &target, work)
             };
@@ -99,14 +105,14 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
     }
     plan.checks.extend(failed_checks);
     if let Some(console_certificate) =
-        survey.pki.console.as_ref().filter(|console_certificate| should_renew(console_certificate))
+        inspection.pki.console.as_ref().filter(|console_certificate| should_renew(console_certificate))
     {
-        match renew_console_step(survey, console_certificate, &params.token) {
+        match renew_console_step(inspection, console_certificate, &params.token) {
             Ok(step) => plan.steps.push(step),
             Err(check) => plan.checks.push(check),
         }
     }
-    plan.steps.extend(member_steps(survey, lanes, down_until_renewed));
+    plan.steps.extend(member_steps(inspection, lanes, down_until_renewed));
     if plan.steps.is_empty() {
         let message = "there is no certificate to renew";
         let advice = "See the other checks, or the expiry dates on the Security tab";
@@ -121,20 +127,20 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams, down_until_renewed: &[St
         vec![Lane::new(target.location(), agreement_wait)],
     ));
     // Nobody watches an automatic renewal. But restoring expired certificates would undo the part that has worked.
-    plan.rolls_back = params.only_due && !survey.has_invalid_certificate();
+    plan.rolls_back = params.only_due && !inspection.has_invalid_certificate();
     if plan.rolls_back {
         plan.notes.push("If a step fails, the operation rolls itself back".into());
     }
     plan.notes.push("Client certificates are not renewed. Issue new ones on the Security tab".into());
-    if survey.context.record.members.iter().any(|member| member.layout.is_static_pod()) {
+    if inspection.context.record.members.iter().any(|member| member.layout.is_static_pod()) {
         plan.warnings.push(Warning::Risk(KUBEADM_CLIENTS_WARNING.into()));
     }
     Ok(plan)
 }
 
 /// A mistyped name would remove nothing, and leave the intended name valid.
-fn check_removed_names(survey: &TlsSurvey, params: &RenewParams) -> Result<(), PlanError> {
-    let pairs = survey.nodes.iter().flat_map(|node| &node.files.pairs);
+fn check_removed_names(inspection: &TlsInspection, params: &RenewParams) -> Result<(), PlanError> {
+    let pairs = inspection.nodes.iter().flat_map(|node| &node.files.pairs);
     let names = pairs.filter(|pair| pair.sides.contains(&TlsSide::Client)).flat_map(|pair| &pair.info.names);
     let names: BTreeSet<&str> = names.map(String::as_str).collect();
     match params.remove_names.iter().find(|removed| !names.iter().any(|name| is_same_name(name, removed))) {
@@ -150,32 +156,32 @@ fn check_removed_names(survey: &TlsSurvey, params: &RenewParams) -> Result<(), P
 }
 
 /// Whether the member serves clients now, so that a bad certificate would do harm.
-fn is_working(survey: &TlsSurvey, node: &Node, down_until_renewed: &[String]) -> bool {
-    match survey.cluster_member(node) {
+fn is_working(inspection: &TlsInspection, node: &Node, down_until_renewed: &[String]) -> bool {
+    match inspection.cluster_member(node) {
         Some(member) => member.state.healthy,
         // The console is locked out, perhaps only by its own certificate.
-        None => !survey.has_invalid_member_certificate() && down_until_renewed.is_empty(),
+        None => !inspection.has_invalid_member_certificate() && down_until_renewed.is_empty(),
     }
 }
 
 /// Writes `files`, and restores the previous ones at once unless the peers and a new client accept them.
 fn checked_lane(
-    survey: &TlsSurvey,
+    inspection: &TlsInspection,
     node: &Node,
     target: &ClusterTarget,
     files: ReversibleActions,
     token: &str,
 ) -> Lane {
     let mut lane = write_and_verify_lane(node, target, files);
-    lane.actions.extend(peer_check(node, target, &survey.context.down_member_names(), token));
+    lane.actions.extend(peer_check(node, target, &inspection.context.down_member_names(), token));
     lane.actions.push(new_client_check(target, &node.member));
     Lane { rolls_back: true, ..lane }
 }
 
 /// Without a working member, all are renewed together: a restarted member serves no client until there is a quorum.
-fn member_steps(survey: &TlsSurvey, mut lanes: Vec<(&Node, Lane)>, down_until_renewed: &[String]) -> Vec<Step> {
+fn member_steps(inspection: &TlsInspection, mut lanes: Vec<(&Node, Lane)>, down_until_renewed: &[String]) -> Vec<Step> {
     let mut steps = Vec::new();
-    if let Some(first) = lanes.iter().position(|(node, _)| is_working(survey, node, down_until_renewed)) {
+    if let Some(first) = lanes.iter().position(|(node, _)| is_working(inspection, node, down_until_renewed)) {
         let (node, lane) = lanes.remove(first);
         let title = format!("Replace the certificates of {} and test new connections", node.name());
         steps.push(Step::new("first_member", title, vec![lane]));
@@ -212,16 +218,17 @@ fn auto_tls_checks(node: &Node) -> Vec<Check> {
 
 /// A warning if the replacement certificate has a different lifetime than `pair`.
 fn lifetime_change_warning(
-    survey: &TlsSurvey,
+    inspection: &TlsInspection,
     node: &Node,
     pair: &KeyPairFiles,
     issuer: &Issuer,
     days: Option<u32>,
 ) -> Option<String> {
     let requested = days.unwrap_or(DEFAULT_LIFETIME_DAYS);
-    let ca_days = survey.pki.current.as_ref().map_or(requested, |ca| round_to_days(ca.not_after.since(survey.now)));
+    let ca_days =
+        inspection.pki.current.as_ref().map_or(requested, |ca| round_to_days(ca.not_after.since(inspection.now)));
     let (new, reason) = match issuer {
-        Issuer::Supplied { member } => (survey.pki.supplied.get(member)?.lifetime_days(), "as uploaded"),
+        Issuer::Supplied { member } => (inspection.pki.supplied.get(member)?.lifetime_days(), "as uploaded"),
         Issuer::Ca(_) if ca_days < requested => (ca_days, "because the CA expires then"),
         Issuer::Ca(_) if days.is_none() => (requested, "the default of the parameter lifetime_days"),
         Issuer::Ca(_) => (requested, "as requested"),
@@ -231,12 +238,13 @@ fn lifetime_change_warning(
 }
 
 /// The members that are down for a reason other than an expired certificate.
-fn members_staying_down(survey: &TlsSurvey, down_until_renewed: &[String]) -> Vec<String> {
-    if survey.context.observation.is_err() {
-        return survey.unreadable.iter().map(|(name, _)| name.clone()).collect();
+fn members_staying_down(inspection: &TlsInspection, down_until_renewed: &[String]) -> Vec<String> {
+    if inspection.context.observation.is_err() {
+        return inspection.unreadable.iter().map(|(name, _)| name.clone()).collect();
     }
-    let expired = |name: &String| survey.nodes.iter().any(|node| node.name() == name && node.has_expired(survey.now));
-    survey
+    let expired =
+        |name: &String| inspection.nodes.iter().any(|node| node.name() == name && node.has_expired(inspection.now));
+    inspection
         .context
         .down_member_names()
         .into_iter()
@@ -267,10 +275,10 @@ fn with_requested_names(node: &Node, pair: &KeyPairFiles, params: &RenewParams) 
 }
 
 /// The source of a replacement certificate that every verifier of `pair` accepts.
-fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles, params: &RenewParams) -> Result<Issuer, Check> {
+fn issuer(inspection: &TlsInspection, node: &Node, pair: &KeyPairFiles, params: &RenewParams) -> Result<Issuer, Check> {
     let failed =
         |message: String, advice: &str| Check::new(CheckKind::Certificate, node.name(), Verdict::Fail, message, advice);
-    if let Some(file) = node.expired_ca_file(survey.now) {
+    if let Some(file) = node.expired_ca_file(inspection.now) {
         let advice = "A renewal cannot outlast the CA. Rotate the CA instead (rotate_ca)";
         return Err(failed(format!("the CA in {} has expired", file.path), advice));
     }
@@ -280,15 +288,21 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles, params: &RenewPa
             TlsSide::Peer => (&node.member.peer_url, node.trusted_ca_file(TlsSide::Peer).cloned()),
             // Clients verify the client-port certificate, and the console is the only client whose trusted CAs are
             // known.
-            TlsSide::Client => (&node.member.client_url, Some(console_trust(survey, pair))),
+            TlsSide::Client => (&node.member.client_url, Some(console_trust(inspection, pair))),
         };
         names.extend(split_url(url).ok().map(|(host, _)| host));
         verifiers.trust.extend(trust);
     }
     names.extend(params.add_names.iter().filter(|name| pair.info.names.contains(name)).cloned());
-    let uploaded = survey.pki.supplied.get(node.name());
-    let issuer =
-        certificates::issuer(&survey.pki, node.name(), &names, &verifiers, node.config.needs_rsa_key(), survey.now);
+    let uploaded = inspection.pki.supplied.get(node.name());
+    let issuer = certificates::issuer(
+        &inspection.pki,
+        node.name(),
+        &names,
+        &verifiers,
+        node.config.needs_rsa_key(),
+        inspection.now,
+    );
     let issuer = issuer.map_err(|check| {
         if uploaded.is_some() { Check { name: CheckKind::UploadedCertificate.name().into(), ..check } } else { check }
     })?;
@@ -300,40 +314,44 @@ fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles, params: &RenewPa
     Ok(issuer)
 }
 
-fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustedCaFile {
+fn console_trust(inspection: &TlsInspection, pair: &KeyPairFiles) -> TrustedCaFile {
     TrustedCaFile {
         sides: vec![TlsSide::Client],
         path: "the console's credentials".into(),
         ownership: pair.ownership.clone(),
-        pem: survey.pki.console_trust.clone(),
+        pem: inspection.pki.console_trust.clone(),
         cas: Vec::new(),
     }
 }
 
 /// Renews the console's client certificate.
-fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo, token: &str) -> Result<Step, Check> {
+fn renew_console_step(inspection: &TlsInspection, certificate: &CertificateInfo, token: &str) -> Result<Step, Check> {
     let is_trusted_by_members = |ca: &CertificateInfo| {
-        let mut files = survey.nodes.iter().filter_map(|node| node.trusted_ca_file(TlsSide::Client));
-        ca.is_valid_at(survey.now) && files.all(|file| quorate_pki::trusts(&file.pem, &ca.pem, survey.now))
+        let mut files = inspection.nodes.iter().filter_map(|node| node.trusted_ca_file(TlsSide::Client));
+        ca.is_valid_at(inspection.now) && files.all(|file| quorate_pki::trusts(&file.pem, &ca.pem, inspection.now))
     };
-    let Some(access) =
-        survey.context.record.access.clone().filter(|_| survey.pki.current.as_ref().is_some_and(is_trusted_by_members))
+    let Some(access) = inspection
+        .context
+        .record
+        .access
+        .clone()
+        .filter(|_| inspection.pki.current.as_ref().is_some_and(is_trusted_by_members))
     else {
-        let verdict = if certificate.is_valid_at(survey.now) { Verdict::Warn } else { Verdict::Fail };
+        let verdict = if certificate.is_valid_at(inspection.now) { Verdict::Warn } else { Verdict::Fail };
         let message = "the console has no valid CA that the members trust, so it cannot renew its own certificate";
         let advice = "Import the CA, or enter a new client certificate under Actions → Connection";
         return Err(Check::new(CheckKind::ConsoleCertificate, "", verdict, message, advice));
     };
 
-    let (target, extra_pem) = (survey.target(), survey.pki.console_trust.clone());
+    let (target, extra_pem) = (inspection.target(), inspection.pki.console_trust.clone());
     let backup = credentials_id(&target.name, &format!("before {token}"));
     let back_up = PkiWork::BackUpCredentials { access: access.clone(), backup: backup.clone() };
     let restore = PkiWork::RestoreCredentials { access: access.clone(), backup };
     let renew = PkiWork::ConsoleCredentials { access, issuer: Some(CaSlot::Current), trust: Vec::new(), extra_pem };
     let mut work = ReversibleActions { actions: vec![back_up.into(), renew.into()], undo: vec![restore.into()] };
 
-    if survey.context.observation.is_ok() {
-        let down = survey.context.down_member_names();
+    if inspection.context.observation.is_ok() {
+        let down = inspection.context.down_member_names();
         let healthy = target.members.iter().filter(|member| !down.contains(&member.name));
         work.actions.extend(healthy.map(|member| new_client_check(&target, member)));
     }
@@ -344,35 +362,35 @@ fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo, token: 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{NOW, YEAR, failure_text, keys, survey_with_tls, unreachable_after_years};
+    use crate::kinds::tls::sample::{NOW, YEAR, failure_text, inspection_with_tls, keys, unreachable_after_years};
 
-    fn plan_for(survey: &TlsSurvey, only_due: bool) -> Plan {
+    fn plan_for(inspection: &TlsInspection, only_due: bool) -> Plan {
         let params = RenewParams {
             add_names: Vec::new(),
             remove_names: Vec::new(),
-            cluster: survey.context.record.id.clone(),
+            cluster: inspection.context.record.id.clone(),
             only_due,
             lifetime_days: None,
             token: "tok".into(),
         };
-        build_plan(survey, &params, &[]).expect("a plan")
+        build_plan(inspection, &params, &[]).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_for(&survey_with_tls(), false)
+        plan_for(&inspection_with_tls(), false)
     }
 
     #[test]
     fn only_due_option_skips_recent_and_externally_issued_certificates() {
-        assert!(failure_text(&plan_for(&survey_with_tls(), true)).contains("no certificate to renew"));
-        let mut survey = TlsSurvey { now: NOW.plus_millis(YEAR * 3 / 4), ..survey_with_tls() };
-        survey.nodes[0].files.pairs[0].info.issued_by_console = false;
-        assert_eq!(renewal_order(&plan_for(&survey, true)), [["lab3"], ["lab1"]]);
+        assert!(failure_text(&plan_for(&inspection_with_tls(), true)).contains("no certificate to renew"));
+        let mut inspection = TlsInspection { now: NOW.plus_millis(YEAR * 3 / 4), ..inspection_with_tls() };
+        inspection.nodes[0].files.pairs[0].info.issued_by_console = false;
+        assert_eq!(renewal_order(&plan_for(&inspection, true)), [["lab3"], ["lab1"]]);
     }
 
     #[test]
     fn automatic_renewal_rolls_itself_back_but_never_to_expired_certificates() {
-        let due = TlsSurvey { now: NOW.plus_millis(YEAR * 3 / 4), ..survey_with_tls() };
+        let due = TlsInspection { now: NOW.plus_millis(YEAR * 3 / 4), ..inspection_with_tls() };
         let plans = [plan_for(&due, true), plan_for(&due, false), plan_for(&unreachable_after_years(2), true)];
         assert_eq!(plans.map(|plan| plan.rolls_back), [true, false, false]);
     }
@@ -384,46 +402,46 @@ pub(crate) mod tests {
 
     #[test]
     fn healthy_follower_is_renewed_first() {
-        let mut survey = survey_with_tls();
+        let mut inspection = inspection_with_tls();
         assert_eq!(keys(&sample_plan()), "console first_member members verify");
         assert_eq!(renewal_order(&sample_plan()), [vec!["lab2"], vec!["lab3", "lab1"]]);
 
-        survey.context.members[1].state.healthy = false;
-        assert_eq!(renewal_order(&plan_for(&survey, false)), [vec!["lab3"], vec!["lab2", "lab1"]]);
+        inspection.context.members[1].state.healthy = false;
+        assert_eq!(renewal_order(&plan_for(&inspection, false)), [vec!["lab3"], vec!["lab2", "lab1"]]);
 
-        survey.nodes.drain(..2);
-        assert_eq!(keys(&plan_for(&survey, false)), "console first_member verify");
+        inspection.nodes.drain(..2);
+        assert_eq!(keys(&plan_for(&inspection, false)), "console first_member verify");
     }
 
     #[test]
     fn members_are_renewed_together_only_if_their_own_certificates_lock_the_console_out() {
         assert_eq!(keys(&plan_for(&unreachable_after_years(2), true)), "console members verify");
 
-        let mut survey = unreachable_after_years(0);
-        survey.pki.console.as_mut().unwrap().not_before = NOW.plus_millis(3_600_000);
-        let plan = plan_for(&survey, false);
+        let mut inspection = unreachable_after_years(0);
+        inspection.pki.console.as_mut().unwrap().not_before = NOW.plus_millis(3_600_000);
+        let plan = plan_for(&inspection, false);
         assert_eq!(keys(&plan), "console first_member members verify");
         assert!(plan.can_start() && plan.checks[0].message.ends_with("not yet valid"), "{:?}", plan.checks);
     }
 
     #[test]
     fn cluster_that_is_down_because_of_unusable_certificates_can_be_renewed() {
-        let survey = unreachable_after_years(0);
-        let cluster = survey.context.record.id.clone();
+        let inspection = unreachable_after_years(0);
+        let cluster = inspection.context.record.id.clone();
         let params = RenewParams { token: "tok".into(), ..RenewParams::new(cluster) };
 
-        let plan = build_plan(&survey, &params, &["lab1".into(), "lab2".into()]).unwrap();
+        let plan = build_plan(&inspection, &params, &["lab1".into(), "lab2".into()]).unwrap();
         assert_eq!((failure_text(&plan).as_str(), keys(&plan).as_str()), ("", "console members verify"));
     }
 
     #[test]
     fn plan_uses_rsa_keys_if_cipher_suites_require_them_and_explains_auto_tls() {
-        let mut survey = survey_with_tls();
+        let mut inspection = inspection_with_tls();
         let yaml =
             "cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n";
-        survey.nodes[0].config = crate::plan::config::MemberConfig::from_yaml(yaml);
-        survey.nodes[0].member.peer_url = "https://10.77.0.11:2380".into();
-        let plan = plan_for(&survey, false);
+        inspection.nodes[0].config = crate::plan::config::MemberConfig::from_yaml(yaml);
+        inspection.nodes[0].member.peer_url = "https://10.77.0.11:2380".into();
+        let plan = plan_for(&inspection, false);
         let keys = plan.effects().filter_map(|effect| match effect {
             crate::plan::effect::Effect::Pki(PkiWork::WriteCertificate { rsa, keep_mode: true, .. }) => Some(*rsa),
             _ => None,
@@ -435,21 +453,26 @@ pub(crate) mod tests {
     #[test]
     fn plan_warns_about_the_apiserver_etcd_client_certificate_on_static_pods() {
         use quorate_domain::clusters::{Layout, Manager};
-        let warns =
-            |survey: &TlsSurvey| plan_for(survey, false).warning_texts().concat().contains("apiserver-etcd-client");
-        let mut survey = survey_with_tls();
-        assert!(!warns(&survey));
-        survey.context.record.members[0].layout =
+        let warns = |inspection: &TlsInspection| {
+            plan_for(inspection, false).warning_texts().concat().contains("apiserver-etcd-client")
+        };
+        let mut inspection = inspection_with_tls();
+        assert!(!warns(&inspection));
+        inspection.context.record.members[0].layout =
             Layout { conf: "etcd.yaml".into(), ..Layout::managed_by(Manager::StaticPod) };
-        assert!(warns(&survey));
+        assert!(warns(&inspection));
     }
 
     #[test]
     fn plan_warns_if_the_certificate_lifetime_changes() {
-        let survey = survey_with_tls();
+        let inspection = inspection_with_tls();
         let plan = |lifetime_days| {
-            let cluster = survey.context.record.id.clone();
-            build_plan(&survey, &RenewParams { lifetime_days, token: "tok".into(), ..RenewParams::new(cluster) }, &[])
+            let cluster = inspection.context.record.id.clone();
+            build_plan(
+                &inspection,
+                &RenewParams { lifetime_days, token: "tok".into(), ..RenewParams::new(cluster) },
+                &[],
+            )
         };
         let warnings = |days| plan(days).expect("a plan").warning_texts().join("\n");
         assert!(!warnings(None).contains("lifetime"));
@@ -468,9 +491,9 @@ pub(crate) mod tests {
 
     #[test]
     fn rejects_an_uploaded_certificate_without_the_member_address() {
-        let mut survey = survey_with_tls();
-        let upload = survey.nodes[1].files.pairs[0].info.clone();
-        survey.pki.supplied.insert("lab2".into(), upload);
-        assert!(failure_text(&plan_for(&survey, false)).contains("10.77.0.12"));
+        let mut inspection = inspection_with_tls();
+        let upload = inspection.nodes[1].files.pairs[0].info.clone();
+        inspection.pki.supplied.insert("lab2".into(), upload);
+        assert!(failure_text(&plan_for(&inspection, false)).contains("10.77.0.12"));
     }
 }

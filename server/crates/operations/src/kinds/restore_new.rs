@@ -12,7 +12,7 @@ use crate::plan::steps::staging::StagingDir;
 use crate::plan::steps::{ReversibleActions, accounts, binaries};
 use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::planner::Planner;
-use crate::shared::provision::{Provision, ProvisionHost, SurveyedHost, login, same_machine_checks};
+use crate::shared::provision::{InspectedHost, Provision, ProvisionHost, login, same_machine_checks};
 use crate::shared::restoring::source::Search;
 use crate::shared::restoring::{self, InheritedAlarms, RestoredAuth, content_guard, etcdutl};
 use ca::InheritedCa;
@@ -52,8 +52,8 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let auth = Box::pin(RestoredAuth::for_new_cluster(planner, target, &snapshot, source, &params)).await?;
     let etcdutl_releases = Box::pin(select_etcdutl_releases(&mut inspection)).await;
     let mut plan = build_plan(&params, &inspection, &etcdutl_releases, &snapshot, &clusters, &auth, &ca)?;
-    let hosts = inspection.hosts.iter().zip(&inspection.survey.hosts);
-    let staging = join_all(hosts.map(|(host, surveyed)| staging_space_check(host, surveyed, &snapshot))).await;
+    let hosts = inspection.hosts.iter().zip(&inspection.host_inspection.hosts);
+    let staging = join_all(hosts.map(|(host, inspected)| staging_space_check(host, inspected, &snapshot))).await;
     plan.checks.extend(staging.into_iter().flatten());
     let wants_backups = params.install.daily_backup || params.install.continuous_backup();
     plan.checks.extend(install_cluster::backup_check(planner, wants_backups).await);
@@ -105,8 +105,8 @@ fn lacks_etcdutl(install: &InstallParams, etcd: &EtcdFacts) -> bool {
 /// Selects a release for each host that lacks etcdutl, and adds the tool to that host's facts so that its checks pass.
 async fn select_etcdutl_releases(inspection: &mut InstallInspection) -> EtcdutlReleases {
     let (install, mut etcdutl_releases) = (&inspection.params, EtcdutlReleases::new());
-    for (index, surveyed) in inspection.survey.hosts.iter_mut().enumerate() {
-        let Ok(facts) = &mut surveyed.facts else { continue };
+    for (index, inspected) in inspection.host_inspection.hosts.iter_mut().enumerate() {
+        let Ok(facts) = &mut inspected.facts else { continue };
         let Some(arch) = facts.arch.filter(|_| lacks_etcdutl(install, &facts.etcd)) else { continue };
         let release = etcdutl::available_release(&install.download_url, install.version(), arch).await;
         if let Some(release) = release {
@@ -119,8 +119,8 @@ async fn select_etcdutl_releases(inspection: &mut InstallInspection) -> EtcdutlR
 
 /// Checks the host's free space for the snapshot upload. Returns `None` for an unreachable host, which another check
 /// reports.
-async fn staging_space_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
-    let free = surveyed.connection.as_ref()?.staging_dir_free_bytes().await.ok();
+async fn staging_space_check(host: &HostSummary, inspected: &InspectedHost, snapshot: &Snapshot) -> Option<Check> {
+    let free = inspected.connection.as_ref()?.staging_dir_free_bytes().await.ok();
     Some(restoring::staging_space_check(&host.name, snapshot.bytes.0, free))
 }
 
@@ -145,7 +145,7 @@ fn build_plan(
     auth: &RestoredAuth,
     ca: &InheritedCa<'_>,
 ) -> Result<Plan, PlanError> {
-    let (install, InstallInspection { hosts, survey, release, .. }) = (&params.install, inspection);
+    let (install, InstallInspection { hosts, host_inspection, release, .. }) = (&params.install, inspection);
     let mut target = install_cluster::target(install);
     target.access = auth.access.clone().or(target.access);
     let mut checks = restoring::snapshot_checks(snapshot);
@@ -155,14 +155,14 @@ fn build_plan(
     }));
     checks.push(restoring::version_check("", snapshot, install.version(), params.bump()));
     checks.extend(InheritedAlarms::for_snapshot(snapshot, install.quota.0).checks());
-    checks.extend(survey.checks(install, hosts));
+    checks.extend(host_inspection.checks(install, hosts));
     checks.extend(release.checks.iter().cloned());
     checks.extend(same_machine_checks(hosts));
-    checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
-        Some(restoring::disk_check(&host.name, snapshot, Some(surveyed.facts.as_ref().ok()?.data_free.0)))
+    checks.extend(hosts.iter().zip(&host_inspection.hosts).filter_map(|(host, inspected)| {
+        Some(restoring::disk_check(&host.name, snapshot, Some(inspected.facts.as_ref().ok()?.data_free.0)))
     }));
-    checks.extend(hosts.iter().zip(&survey.hosts).filter_map(|(host, surveyed)| {
-        let is_missing = lacks_etcdutl(install, &surveyed.facts.as_ref().ok()?.etcd);
+    checks.extend(hosts.iter().zip(&host_inspection.hosts).filter_map(|(host, inspected)| {
+        let is_missing = lacks_etcdutl(install, &inspected.facts.as_ref().ok()?.etcd);
         let message = format!("etcdutl not found, and the console cannot download etcd {}", install.version());
         let advice =
             "Install etcdutl from the same release next to etcd, or use a download URL that the console can reach";
@@ -177,7 +177,7 @@ fn build_plan(
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
         steps: steps(
             params,
-            &Provision::new(install, hosts, survey, release),
+            &Provision::new(install, hosts, host_inspection, release),
             etcdutl_releases,
             &target,
             snapshot,
@@ -349,7 +349,7 @@ fn steps(
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use crate::shared::provision::{ResolvedRelease, Survey};
+    use crate::shared::provision::{ProvisionInspection, ResolvedRelease};
     use quorate_domain::clusters::Scheme;
     use quorate_domain::etcd::version::Arch;
     use quorate_domain::operations::install::InstallMember;
@@ -374,10 +374,10 @@ pub(crate) mod tests {
             scheme: Some(Scheme::Http),
             ..InstallParams::new("copy", members.collect())
         };
-        let survey = Survey::from_facts(hosts.iter().map(facts).collect());
+        let host_inspection = ProvisionInspection::from_facts(hosts.iter().map(facts).collect());
         let release = ResolvedRelease::from_archive(&install, Arch::Amd64, "ab12");
         let snapshot = restoring::tests::sample();
-        let mut inspection = InstallInspection { params: install.clone(), hosts, survey, release };
+        let mut inspection = InstallInspection { params: install.clone(), hosts, host_inspection, release };
         let etcdutl_releases = edit(&mut inspection);
         let params = RestoreNewParams {
             snapshot: Some(snapshot.id.clone()),
@@ -436,7 +436,7 @@ pub(crate) mod tests {
     #[test]
     fn installed_etcd_without_etcdutl_fails_a_check_if_no_release_is_available() {
         let plan = plan_with_edited_inspection(&[], |inspection| {
-            let facts = inspection.survey.hosts[1].facts.as_mut().expect("facts");
+            let facts = inspection.host_inspection.hosts[1].facts.as_mut().expect("facts");
             facts.etcd.binary_version = Some(inspection.params.version());
             EtcdutlReleases::new()
         });

@@ -2,7 +2,7 @@
 //! their CA file and their certificate in one change, so the operation waits for the user only once. Afterwards the
 //! members get new certificates and stop trusting the old CA.
 
-use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_key_pair, write_and_verify_lane};
+use super::tls::{Node, Restart, TlsInspection, console_step, create_ca, replace_key_pair, write_and_verify_lane};
 use crate::error::PlanError;
 use crate::plan::effect::{Action, ClusterTarget, Issuer, PkiWork};
 use crate::plan::steps::{ReversibleActions, files};
@@ -22,52 +22,54 @@ use std::collections::BTreeSet;
 const MAX_CAS_PER_TRUST_FILE: usize = 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
-    let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
+    let inspection = TlsInspection::inspect(planner, &params.cluster).await?;
     super::ensure_token(planner, &mut params.token)?;
-    build_plan(&survey, &params)
+    build_plan(&inspection, &params)
 }
 
-fn build_plan(survey: &TlsSurvey, params: &TlsParams) -> Result<Plan, PlanError> {
-    let mut plan = survey.plan(OperationKind::RotateCa, "rotate the CA", params)?;
+fn build_plan(inspection: &TlsInspection, params: &TlsParams) -> Result<Plan, PlanError> {
+    let mut plan = inspection.plan(OperationKind::RotateCa, "rotate the CA", params)?;
     plan.checks.extend(
-        survey.unreadable_member_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"),
+        inspection
+            .unreadable_member_checks(Verdict::Fail, "Every member must trust the new CA. Fix this problem first"),
     );
-    plan.checks.extend(survey.ca_check(CaSlot::Next));
-    plan.checks.extend(survey.nodes.iter().filter_map(system_trust_store_check));
-    let rotation = CaRotation { survey, target: survey.target(), token: &params.token };
+    plan.checks.extend(inspection.ca_check(CaSlot::Next));
+    plan.checks.extend(inspection.nodes.iter().filter_map(system_trust_store_check));
+    let rotation = CaRotation { inspection, target: inspection.target(), token: &params.token };
     // With an expired CA, a restarted member cannot reconnect to the others.
-    let restart_all_at_once =
-        survey.is_locked_out() || survey.nodes.iter().any(|node| node.expired_ca_file(survey.now).is_some());
-    plan.steps.extend(create_ca(survey, CaSlot::Next));
+    let restart_all_at_once = inspection.is_locked_out()
+        || inspection.nodes.iter().any(|node| node.expired_ca_file(inspection.now).is_some());
+    plan.steps.extend(create_ca(inspection, CaSlot::Next));
     if restart_all_at_once {
         plan.steps.extend(rotation.simultaneous_steps());
         let warning = "Certificates have expired, so all members restart at the same time. Afterwards, every client needs \
                        the new CA and a new certificate from the Security tab";
         plan.warnings.push(Warning::Cost(warning.into()));
-        if !survey.nodes.iter().any(|node| node.has_expired(survey.now)) {
+        if !inspection.nodes.iter().any(|node| node.has_expired(inspection.now)) {
             let message = "only the console's client certificate has expired, but all members would restart and reject their current clients";
             let advice =
                 "To avoid the outage, first renew the certificates or enter a new one under Actions → Connection";
             plan.checks.push(CA_WITHOUT_OVERLAP.failure("", message, advice));
         }
     } else {
-        plan.checks.extend(survey.rolling_restart_checks());
+        plan.checks.extend(inspection.rolling_restart_checks());
         plan.steps.extend(rotation.rolling_steps());
         let warning =
             "Every client needs a new CA file and a new certificate. The operation waits for you to distribute them";
         plan.warnings.push(Warning::Cost(warning.into()));
     }
-    let trusted = survey.nodes.iter().flat_map(|node| &node.files.trust);
+    let trusted = inspection.nodes.iter().flat_map(|node| &node.files.trust);
     let paths: BTreeSet<&str> = trusted.clone().map(|file| file.path.as_str()).collect();
     let subjects: BTreeSet<&str> = trusted.flat_map(|file| &file.cas).map(|ca| ca.subject.as_str()).collect();
     if !paths.is_empty() {
         let [paths, subjects] = [paths, subjects].map(|texts| Vec::from_iter(texts).join("; "));
         plan.notes.push(format!("In the end, only the new CA remains in {paths}. Trusted now: {subjects}"));
     }
-    plan.notes.extend(survey.pki.next.as_ref().map(|ca| format!("The new CA is {}", ca.subject)));
+    plan.notes.extend(inspection.pki.next.as_ref().map(|ca| format!("The new CA is {}", ca.subject)));
     let activation = plan.steps_with(StepRole::ActivateCa).next();
     plan.point_of_no_return = activation.and_then(|step| u32::try_from(step).ok());
-    plan.confirm = (restart_all_at_once || survey.restart_stops_writes()).then(|| survey.context.record.name.clone());
+    plan.confirm =
+        (restart_all_at_once || inspection.restart_stops_writes()).then(|| inspection.context.record.name.clone());
     plan.expected_seconds = 3 * u32::try_from(plan.steps.len()).unwrap_or(1);
     Ok(plan)
 }
@@ -84,7 +86,7 @@ fn system_trust_store_check(node: &Node) -> Option<Check> {
 }
 
 struct CaRotation<'a> {
-    survey: &'a TlsSurvey,
+    inspection: &'a TlsInspection,
     target: ClusterTarget,
     token: &'a str,
 }
@@ -93,14 +95,14 @@ impl CaRotation<'_> {
     fn rolling_steps(&self) -> Vec<Step> {
         let mut steps = self.restart_steps("trust_both", "Trust both CAs", |file| self.trust_next_ca(file, &file.pem));
         // From here on, new client certificates come from the next CA.
-        let trusted = &self.survey.pki.console_trust;
+        let trusted = &self.inspection.pki.console_trust;
         let (both, old) = (
             self.console_credentials_action(None, &[CaSlot::Next], trusted),
             self.console_credentials_action(None, &[], trusted),
         );
         steps.push(console_step("console", "Trust both CAs in the console", vec![both], vec![old]));
         let lanes =
-            self.survey.nodes.iter().map(|node| write_and_verify_lane(node, &self.target, self.certificates(node)));
+            self.inspection.nodes.iter().map(|node| write_and_verify_lane(node, &self.target, self.certificates(node)));
         let confirmation = Confirmation {
             label: "Switch to the new CA".into(),
             prompt: "The members trust both CAs. On the Security tab, select New certificate for each application, \
@@ -123,7 +125,7 @@ impl CaRotation<'_> {
 
     fn simultaneous_steps(&self) -> Vec<Step> {
         let lane_per_node = |actions: &dyn Fn(&Node) -> ReversibleActions| -> Vec<Lane> {
-            self.survey.nodes.iter().map(|node| Lane::new(node.location(), actions(node))).collect()
+            self.inspection.nodes.iter().map(|node| Lane::new(node.location(), actions(node))).collect()
         };
         let write = lane_per_node(&|node: &Node| {
             node.files
@@ -158,16 +160,16 @@ impl CaRotation<'_> {
         title: &str,
         change: impl Fn(&TrustedCaFile) -> ReversibleActions,
     ) -> Vec<Step> {
-        let (survey, target) = (self.survey, &self.target);
+        let (inspection, target) = (self.inspection, &self.target);
         let step = |node: &Node| {
-            let member = survey.cluster_member(node)?;
+            let member = inspection.cluster_member(node)?;
             let work = node.files.trust.iter().map(&change).reduce(ReversibleActions::then)?;
             let restart = Restart {
                 node,
                 member,
                 before: target,
                 after: target,
-                outage: survey.restart_stops_writes(),
+                outage: inspection.restart_stops_writes(),
                 token: self.token,
             };
             Some(restart.step(
@@ -177,7 +179,7 @@ impl CaRotation<'_> {
                 work,
             ))
         };
-        survey.nodes.iter().filter_map(step).collect()
+        inspection.nodes.iter().filter_map(step).collect()
     }
 
     fn trust_next_ca(&self, file: &TrustedCaFile, extra_pem: &str) -> ReversibleActions {
@@ -214,7 +216,7 @@ impl CaRotation<'_> {
     }
 
     fn verify_cluster_step(&self) -> Step {
-        membership::verify_step(&self.target, &[], &self.survey.context.learner_names(), self.token)
+        membership::verify_step(&self.target, &[], &self.inspection.context.learner_names(), self.token)
     }
 }
 
@@ -226,15 +228,15 @@ fn write_trust_file(file: &TrustedCaFile, ca: CaSlot, extra_pem: &str) -> Action
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::kinds::tls::sample::{failure_text, keys, survey_with_tls, unreachable_after_years};
+    use crate::kinds::tls::sample::{failure_text, inspection_with_tls, keys, unreachable_after_years};
 
-    fn plan_for(survey: &TlsSurvey) -> Plan {
-        build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })
+    fn plan_for(inspection: &TlsInspection) -> Plan {
+        build_plan(inspection, &TlsParams { cluster: inspection.context.record.id.clone(), token: "tok".into() })
             .expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {
-        plan_for(&survey_with_tls())
+        plan_for(&inspection_with_tls())
     }
 
     #[test]
@@ -249,11 +251,11 @@ pub(crate) mod tests {
 
     #[test]
     fn expired_ca_is_replaced_on_all_members_at_once_by_a_valid_ca() {
-        let mut survey = unreachable_after_years(11);
-        let plan = plan_for(&survey);
+        let mut inspection = unreachable_after_years(11);
+        let plan = plan_for(&inspection);
         assert_eq!(keys(&plan), "create_ca certificates activate restart verify");
         assert!(plan.can_start() && plan.confirm.is_some(), "{:?}", plan.checks);
-        survey.pki.next.clone_from(&survey.pki.current);
-        assert!(failure_text(&plan_for(&survey)).contains("the next CA"));
+        inspection.pki.next.clone_from(&inspection.pki.current);
+        assert!(failure_text(&plan_for(&inspection)).contains("the next CA"));
     }
 }

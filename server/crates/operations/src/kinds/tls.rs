@@ -64,7 +64,7 @@ fn has_expired(certificate: &CertificateInfo, now: Timestamp) -> bool {
     certificate.not_after < now
 }
 
-pub(super) struct TlsSurvey {
+pub(super) struct TlsInspection {
     pub context: PlanningContext,
     /// The members whose files were read, with the leader last.
     pub nodes: Vec<Node>,
@@ -75,7 +75,7 @@ pub(super) struct TlsSurvey {
 }
 
 #[quorate_macros::boxed_futures]
-impl TlsSurvey {
+impl TlsInspection {
     /// Reads the hosts over SSH. If etcd does not respond, the members are taken from the inventory.
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
         let context =

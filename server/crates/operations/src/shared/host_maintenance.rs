@@ -2,12 +2,12 @@
 //!
 //! A host counts as in maintenance while the first lane of the current step runs on it.
 
+mod inspect;
 mod patroni;
-mod survey;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use survey::{Survey, SurveyedHost};
+pub(crate) use inspect::{MaintenanceHost, MaintenanceInspection};
 
 use crate::error::PlanError;
 use crate::plan::effect::{Action, Condition, Effect, HostState, LaneLocation};
@@ -26,7 +26,7 @@ const PATRONI_SETTLE_SECONDS: u32 = 60;
 /// A service can add its firewall rules shortly after etcd has started.
 const BOOT_SETTLE_SECONDS: u32 = 30;
 
-impl Survey {
+impl MaintenanceInspection {
     /// A plan with the locks and the checks, but no steps yet.
     pub fn plan(&self, kind: OperationKind, title: String, params: &impl Serialize) -> Result<Plan, PlanError> {
         let mut plan = self.clusters[0].plan(kind, title, serde_json::to_value(params)?);
@@ -49,7 +49,7 @@ impl Survey {
         Ok(plan)
     }
 
-    fn quorum_check(&self, context: &PlanningContext, host: &SurveyedHost) -> Option<Check> {
+    fn quorum_check(&self, context: &PlanningContext, host: &MaintenanceHost) -> Option<Check> {
         let (cluster, name) = (&context.record.name, &host.summary.name);
         if needs_host_for_quorum(context, host) {
             let message = format!("{cluster} accepts no writes while {name} is down");
@@ -72,13 +72,13 @@ impl Survey {
 
     pub fn members_on<'a>(
         &'a self,
-        host: &'a SurveyedHost,
+        host: &'a MaintenanceHost,
     ) -> impl Iterator<Item = (&'a PlanningContext, &'a ClusterMember)> {
         self.clusters.iter().flat_map(move |context| host.members_of(context).map(move |member| (context, member)))
     }
 
     /// After this step, the host may go down.
-    pub fn prepare_step(&self, host: &SurveyedHost) -> Step {
+    pub fn prepare_step(&self, host: &MaintenanceHost) -> Step {
         let would_boot = |(context, member): (&PlanningContext, &ClusterMember)| {
             let state = HostState::WouldBoot {
                 cluster: context.record.id.clone(),
@@ -97,13 +97,13 @@ impl Survey {
         host.step("prepare", format!("Check {} and move leadership away", host.summary.name), actions)
     }
 
-    fn recorded_members<'a>(&'a self, host: &'a SurveyedHost) -> impl Iterator<Item = (ClusterId, String)> {
+    fn recorded_members<'a>(&'a self, host: &'a MaintenanceHost) -> impl Iterator<Item = (ClusterId, String)> {
         self.members_on(host)
             .filter_map(|(context, member)| Some((context.record.id.clone(), member.record.as_ref()?.name.clone())))
     }
 
     /// A step of its own, so that a user can accept a difference without skipping the wait for the members.
-    pub fn compare_step(&self, host: &SurveyedHost) -> Option<Step> {
+    pub fn compare_step(&self, host: &MaintenanceHost) -> Option<Step> {
         let wait = |(cluster, member)| {
             let condition = Condition::Host(HostState::Unchanged { cluster, member });
             Action::from(Effect::Wait { condition, deadline_seconds: BOOT_SETTLE_SECONDS })
@@ -115,7 +115,7 @@ impl Survey {
     }
 
     /// The actions whose result can change at any moment.
-    pub fn leave_actions(&self, host: &SurveyedHost) -> Vec<Action> {
+    pub fn leave_actions(&self, host: &MaintenanceHost) -> Vec<Action> {
         let is_replica = |state| guard(state, "taking the host down now would cause a Patroni failover");
         let mut actions = self.patroni_mode_waits(host);
         actions.extend(self.replica_states(host).into_iter().map(is_replica));
@@ -134,7 +134,7 @@ impl Survey {
         actions
     }
 
-    fn patroni_mode_waits(&self, host: &SurveyedHost) -> Vec<Action> {
+    fn patroni_mode_waits(&self, host: &MaintenanceHost) -> Vec<Action> {
         let scopes = host.patroni.chunk_by(|a, b| a.cluster == b.cluster && a.scope == b.scope);
         let waits = scopes.map(|nodes| {
             let state = HostState::PatroniTolerates {
@@ -149,7 +149,7 @@ impl Survey {
     }
 
     /// The conditions that the host runs no Patroni primary. Empty if the user accepts a failover.
-    pub fn replica_states(&self, host: &SurveyedHost) -> Vec<HostState> {
+    pub fn replica_states(&self, host: &MaintenanceHost) -> Vec<HostState> {
         let nodes = host.patroni.iter().filter(|_| !self.accepted.contains(&RebootRisk::Failover));
         nodes
             .map(|node| HostState::PatroniReplica {
@@ -161,7 +161,7 @@ impl Survey {
     }
 
     /// Waits for the members of a host that is up, and then for their clients on it.
-    pub fn return_actions(&self, host: &SurveyedHost) -> Vec<Action> {
+    pub fn return_actions(&self, host: &MaintenanceHost) -> Vec<Action> {
         let mut actions = Vec::new();
         for (context, member) in self.members_on(host) {
             let (id, cluster) = (context.record.id.clone(), context.target());
@@ -171,14 +171,14 @@ impl Survey {
 
         // After a quick boot, a node's key can still be the old one. An old Patroni also omits the replication state.
         if host.replicates && !host.patroni.is_empty() {
-            let condition = Condition::succeeds(["/bin/sh", "-c", survey::REPLICATES_SCRIPT]);
+            let condition = Condition::succeeds(["/bin/sh", "-c", inspect::REPLICATES_SCRIPT]);
             actions.push(Effect::Wait { condition, deadline_seconds: self.wait_seconds }.into());
         }
         actions.extend(self.patroni_waits(host));
         actions
     }
 
-    pub fn patroni_waits<'a>(&'a self, host: &'a SurveyedHost) -> impl Iterator<Item = Action> {
+    pub fn patroni_waits<'a>(&'a self, host: &'a MaintenanceHost) -> impl Iterator<Item = Action> {
         host.patroni.iter().map(|node| {
             self.wait(HostState::PatroniWorks {
                 cluster: node.cluster.clone(),
@@ -193,7 +193,7 @@ impl Survey {
     }
 }
 
-impl SurveyedHost {
+impl MaintenanceHost {
     pub fn step(&self, key: &str, title: String, actions: Vec<Action>) -> Step {
         let lane = Lane::new(LaneLocation::for_host(&self.summary), ReversibleActions { actions, undo: Vec::new() });
         Step::new(format!("{key}_{}", self.summary.name), title, vec![lane])
@@ -217,7 +217,7 @@ impl SurveyedHost {
 }
 
 /// Whether the cluster has no quorum without the host, even if all other members work.
-fn needs_host_for_quorum(context: &PlanningContext, host: &SurveyedHost) -> bool {
+fn needs_host_for_quorum(context: &PlanningContext, host: &MaintenanceHost) -> bool {
     let on_host = host.members_of(context).filter(|member| membership::is_voter(member)).count();
     on_host > 0 && context.voter_count() - on_host < context.roster.tolerance().quorum
 }

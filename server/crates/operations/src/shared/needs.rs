@@ -146,7 +146,7 @@ impl Planner {
         if needs.programs.is_empty() && needs.tunnel.is_none() {
             return None;
         }
-        let error = match self.probe_needs(id, needs).await {
+        let error = match self.check_host_needs(id, needs).await {
             Ok(check) => return check,
             Err(error) => error,
         };
@@ -154,7 +154,7 @@ impl Planner {
         Some(Check::undecided(CheckKind::Requirements, name, "the required programs", error))
     }
 
-    async fn probe_needs(&self, id: &HostId, needs: &Needs) -> Result<Option<Check>, CallError> {
+    async fn check_host_needs(&self, id: &HostId, needs: &Needs) -> Result<Option<Check>, CallError> {
         let host = self.usable_host(id).await?;
         let failed = |message, advice| {
             Ok(Some(Check::new(CheckKind::Requirements, host.name(), Verdict::Fail, message, advice)))

@@ -1,19 +1,19 @@
 //! Installs and configures etcd on hosts, for both a new cluster and a new member.
 //!
-//! `survey`, `connectivity` and `release` only inspect. `lanes` builds the actions without I/O, with rollbacks that
+//! `inspect`, `connectivity` and `release` only read. `lanes` builds the actions without I/O, with rollbacks that
 //! restore every replaced file. The operation kind decides `initial-cluster` and the start order.
 
 mod blueprint;
 mod connectivity;
+mod inspect;
 mod lanes;
 mod release;
-mod survey;
 
 pub(crate) use blueprint::{Blueprint, Directory};
 pub(crate) use connectivity::{PeerEndpoint, check_client_port, peer_port_checks};
+pub(crate) use inspect::{InspectedHost, ProvisionInspection, default_peer_address, gather, inspect_hosts, ownership};
 pub(crate) use lanes::{Provision, ProvisionHost};
 pub(crate) use release::{ArchiveTarget, ResolvedRelease, default_version, resolve, resolve_archives};
-pub(crate) use survey::{Survey, SurveyedHost, default_peer_address, gather, ownership, survey_hosts};
 
 use crate::error::PlanError;
 use crate::plan::Login;
@@ -34,13 +34,17 @@ pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> 
     Ok(hosts)
 }
 
-pub(crate) fn fill_member_defaults(members: &mut [InstallMember], hosts: &[HostSummary], survey: &Survey) {
-    for ((member, host), surveyed) in members.iter_mut().zip(hosts).zip(&survey.hosts) {
+pub(crate) fn fill_member_defaults(
+    members: &mut [InstallMember],
+    hosts: &[HostSummary],
+    inspection: &ProvisionInspection,
+) {
+    for ((member, host), inspected) in members.iter_mut().zip(hosts).zip(&inspection.hosts) {
         if member.name.is_empty() {
             member.name.clone_from(&host.name);
         }
         if member.address.is_empty() {
-            member.address = default_peer_address(host, surveyed.facts.as_ref().ok());
+            member.address = default_peer_address(host, inspected.facts.as_ref().ok());
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::error::PlanError;
 use crate::planner::Planner;
-use crate::shared::membership::{PlanningContext, survey_connections};
+use crate::shared::membership::{PlanningContext, inspect_connections};
 use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::{ClusterId, Timestamp};
 use quorate_rules::clusters::patroni::leases::NodeLeases;
@@ -19,7 +19,7 @@ impl Planner {
         now: Timestamp,
     ) -> Result<ClientSurvey, PlanError> {
         let context = PlanningContext::inspect(self, cluster).await?;
-        let connections = survey_connections(self, &context, true).await;
+        let connections = inspect_connections(self, &context, true).await;
 
         let mut gaps = connections.gaps;
         let patroni = self.patroni_clusters(cluster).await.unwrap_or_else(|_| {

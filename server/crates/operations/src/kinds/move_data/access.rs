@@ -13,7 +13,7 @@ const ADVICE: &str = "Choose another directory, or check the permissions of its 
                       PrivateTmp, InaccessiblePaths and ReadOnlyPaths";
 
 /// `config` is the configuration after the move.
-fn probe(config: &MemberConfig, directory: &str) -> Run {
+fn access_test(config: &MemberConfig, directory: &str) -> Run {
     let options = config.sandbox_directives().into_iter().map(|directive| format!("--property={directive}"));
     Run::new(["/bin/sh", "-c", ACCESS_SCRIPT, "access", directory].map(String::from).into_iter().chain(options))
 }
@@ -21,7 +21,7 @@ fn probe(config: &MemberConfig, directory: &str) -> Run {
 pub(super) async fn check(host: &Host, member: &str, config: &MemberConfig, directory: &str) -> Check {
     let undecided =
         |reason: String| Check::undecided(CheckKind::Access, member, &format!("access to {directory}"), reason);
-    let output = match host.run(Command::new(&probe(config, directory).argv).root()).await {
+    let output = match host.run(Command::new(&access_test(config, directory).argv).root()).await {
         Ok(output) => output,
         Err(error) => return undecided(error.to_string()),
     };
@@ -36,7 +36,7 @@ pub(super) async fn check(host: &Host, member: &str, config: &MemberConfig, dire
 
 /// Repeats the check on the new directory. The review has already warned of a test that cannot run.
 pub(super) fn guard(config: &MemberConfig, directory: &str) -> Action {
-    probe(config, directory).allow_status(UNDECIDED_STATUS).into()
+    access_test(config, directory).allow_status(UNDECIDED_STATUS).into()
 }
 
 /// A member that has started empty can look healthy.

@@ -2,7 +2,7 @@
 //! authentication affects them.
 
 use crate::planner::Planner;
-use crate::shared::membership::{Connections, PlanningContext, survey_connections};
+use crate::shared::membership::{Connections, PlanningContext, inspect_connections};
 use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniCluster, PatroniNode, PatroniScope};
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
 use quorate_domain::etcd::version::Version;
@@ -35,7 +35,7 @@ impl DetectedClients {
             .range(&Range { end, count_only: true, ..Range::single(KUBERNETES_PREFIX) }, REQUEST_TIMEOUT)
             .await?
             .count;
-        Ok(Self { patroni, kubernetes: count > 0, connections: survey_connections(planner, context, false).await })
+        Ok(Self { patroni, kubernetes: count > 0, connections: inspect_connections(planner, context, false).await })
     }
 
     /// The checks for the detected clients. A client fails if no user would give it access.

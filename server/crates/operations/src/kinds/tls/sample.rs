@@ -1,4 +1,4 @@
-use super::{Node, TlsSurvey};
+use super::{Node, TlsInspection};
 use crate::plan::Plan;
 use crate::plan::config::MemberConfig;
 use crate::plan::effect::MemberTarget;
@@ -13,7 +13,7 @@ use quorate_pki::{Authority, inspect};
 pub const NOW: Timestamp = Timestamp(1_800_000_000_000);
 pub const YEAR: i64 = 365 * 86_400_000;
 
-pub fn plain(context: PlanningContext) -> TlsSurvey {
+pub fn plain(context: PlanningContext) -> TlsInspection {
     let mut nodes = Vec::new();
     for cluster_member in context.leader_last(|_| true) {
         let member = MemberTarget::from(cluster_member.record.as_ref().expect("a record"));
@@ -29,12 +29,12 @@ pub fn plain(context: PlanningContext) -> TlsSurvey {
             files: TlsFiles::default(),
         });
     }
-    TlsSurvey { context, nodes, unreadable: Vec::new(), pki: ClusterPki::default(), now: NOW }
+    TlsInspection { context, nodes, unreadable: Vec::new(), pki: ClusterPki::default(), now: NOW }
 }
 
 /// Three members with certificates that the console issued at `NOW`.
-pub fn survey_with_tls() -> TlsSurvey {
-    let mut survey = plain(sample::context(3, &[]));
+pub fn inspection_with_tls() -> TlsInspection {
+    let mut inspection = plain(sample::context(3, &[]));
     let ca = Authority::generate("demo", NOW).expect("a CA");
     let info = inspect(&ca.pair().certificate).expect("readable");
     let issue = |name: &str| {
@@ -42,7 +42,7 @@ pub fn survey_with_tls() -> TlsSurvey {
         inspect(&pair.certificate).expect("readable")
     };
     let (sides, ownership) = (vec![TlsSide::Client, TlsSide::Peer], Ownership::new("etcd", "etcd", 0o644));
-    for node in &mut survey.nodes {
+    for node in &mut inspection.nodes {
         let pair = KeyPairFiles {
             sides: sides.clone(),
             certificate: "/pki/own.crt".into(),
@@ -56,17 +56,17 @@ pub fn survey_with_tls() -> TlsSurvey {
             TrustedCaFile { sides: sides.clone(), path: "/pki/ca.crt".into(), ownership: ownership.clone(), pem, cas };
         node.files = TlsFiles { pairs: vec![pair], trust: vec![trust], ..TlsFiles::default() };
     }
-    survey.context.record.access = Some(credentials_id("demo", "install"));
+    inspection.context.record.access = Some(credentials_id("demo", "install"));
     let (console, console_trust) = (Some(issue("console")), info.pem.clone());
-    survey.pki = ClusterPki { current: Some(info), console, console_trust, ..ClusterPki::default() };
-    survey
+    inspection.pki = ClusterPki { current: Some(info), console, console_trust, ..ClusterPki::default() };
+    inspection
 }
 
-/// The cluster from `survey_with_tls`, `years` later and with etcd not responding.
-pub fn unreachable_after_years(years: i64) -> TlsSurvey {
-    let mut survey = TlsSurvey { now: NOW.plus_millis(years * YEAR), ..survey_with_tls() };
-    (survey.context.observation, survey.context.members) = (Err("no response".into()), Vec::new());
-    survey
+/// The cluster from `inspection_with_tls`, `years` later and with etcd not responding.
+pub fn unreachable_after_years(years: i64) -> TlsInspection {
+    let mut inspection = TlsInspection { now: NOW.plus_millis(years * YEAR), ..inspection_with_tls() };
+    (inspection.context.observation, inspection.context.members) = (Err("no response".into()), Vec::new());
+    inspection
 }
 
 pub fn keys(plan: &Plan) -> String {

@@ -1,4 +1,4 @@
-use super::{Node, TlsSurvey};
+use super::{Node, TlsInspection};
 use crate::plan::effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork};
 use crate::plan::steps::{ReversibleActions, files, start_marker};
 use crate::plan::{Lane, Step, StepRole};
@@ -14,11 +14,11 @@ pub fn console_step(key: &str, title: &str, actions: Vec<Action>, undo: Vec<Acti
 }
 
 /// A step that generates a CA; `None` if `slot` already holds a CA.
-pub fn create_ca(survey: &TlsSurvey, slot: CaSlot) -> Option<Step> {
+pub fn create_ca(inspection: &TlsInspection, slot: CaSlot) -> Option<Step> {
     let (create, discard) = (PkiWork::CreateCa { slot }, PkiWork::DiscardCa { slot });
     let step = console_step("create_ca", "Generate a CA", vec![create.into()], vec![discard.into()])
         .with_role(StepRole::CreateCa);
-    survey.pki.ca(slot).is_none().then_some(step)
+    inspection.pki.ca(slot).is_none().then_some(step)
 }
 
 /// Replaces a certificate and its key, keeping the Common Name and the subject alternative names. etcd reads both files

@@ -1,5 +1,5 @@
-//! Pairs a member's known-good files with the files that are in their places now. The present files are never resolved, so
-//! they can be invalid or missing.
+//! Pairs a member's known-good files with the files that are in their places now. The present files are never resolved,
+//! so they can be invalid or missing.
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! Finds the Patroni nodes on the hosts that will go down, and checks them.
 
-use super::survey::{HostedNode, Survey};
+use super::inspect::{HostedNode, MaintenanceInspection};
 use crate::error::PlanError;
 use crate::plan::effect::ClusterTarget;
 use crate::planner::Planner;
@@ -19,7 +19,7 @@ pub(super) struct PatroniCluster {
 }
 
 #[quorate_macros::boxed_futures]
-impl Survey {
+impl MaintenanceInspection {
     pub(super) async fn find_patroni(&mut self, planner: &Planner) -> Result<(), PlanError> {
         let clusters = self.read_patroni(planner).await;
         let nodes: Vec<PatroniNode> = clusters.iter().flat_map(|cluster| cluster.nodes.clone()).collect();

@@ -1,8 +1,8 @@
 //! Names the clients that are connected to a member, including those on the members' own hosts.
 
-mod survey;
+mod connections;
 
-pub(crate) use survey::{Connections, survey_connections};
+pub(crate) use connections::{Connections, inspect_connections};
 
 use super::{ClusterMember, PlanningContext};
 use crate::error::CallError;

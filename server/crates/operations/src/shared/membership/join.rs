@@ -24,7 +24,7 @@ use crate::plan::service::systemd;
 use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, StepRole, Warning};
 use crate::shared::certificates::TlsFiles;
-use crate::shared::provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey};
+use crate::shared::provision::{Blueprint, Provision, ProvisionHost, ProvisionInspection, ResolvedRelease};
 use copy::{NewFile, UnitSource};
 use identity::MemberTranslation;
 use quorate_domain::MemberId;
@@ -53,7 +53,7 @@ pub(crate) struct JoinRequest<'a> {
 pub(crate) struct JoinPlan {
     params: InstallParams,
     hosts: Vec<HostSummary>,
-    survey: Survey,
+    inspection: ProvisionInspection,
     release: ResolvedRelease,
     leaving_ids: Vec<MemberId>,
     retiring_ids: Vec<MemberId>,
@@ -103,7 +103,7 @@ impl JoinPlan {
         Self {
             params,
             hosts,
-            survey: Survey::default(),
+            inspection: ProvisionInspection::default(),
             release: ResolvedRelease::default(),
             leaving_ids: request.leaving.iter().map(|member| member.listed.id).collect(),
             retiring_ids: request.retiring.to_vec(),
@@ -208,7 +208,7 @@ impl JoinPlan {
         if !self.returning.is_empty() {
             return self.rejoin_steps(context, leave_as_learner);
         }
-        let provision = Provision::new(&self.params, &self.hosts, &self.survey, &self.release);
+        let provision = Provision::new(&self.params, &self.hosts, &self.inspection, &self.release);
         let mut steps = Vec::from_iter(self.retire_former_members_step());
         steps.extend(provision.preparation_steps());
         let title = "Write the configuration and the systemd unit";

@@ -12,7 +12,7 @@ pub(crate) struct Blueprint {
     pub home: String,
     /// The directories that must exist, parents first.
     pub directories: Vec<Directory>,
-    /// The files whose existence the host survey checks.
+    /// The files whose existence the host inspection checks.
     pub files: Vec<String>,
 }
 

@@ -1,10 +1,10 @@
 //! Builds the lanes that install and configure etcd on a host, without I/O.
 //!
-//! Before a lane changes anything that may belong to another installation, it checks the survey's assumptions again and
-//! writes a start marker on the host.
+//! Before a lane changes anything that may belong to another installation, it checks the inspection's assumptions again
+//! and writes a start marker on the host.
 
+use super::inspect::{InspectedHost, ProvisionInspection};
 use super::release::ResolvedRelease;
-use super::survey::{Survey, SurveyedHost};
 use crate::plan::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::plan::retire;
 use crate::plan::service::Service;
@@ -17,7 +17,7 @@ use quorate_domain::hosts::packages::PackageManager;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary};
 use quorate_domain::operations::install::{BIN_DIR, BinarySource, InstallLayout, InstallParams};
 
-/// Ignores `etcd --version`, which the console's own probe can run at the same time.
+/// Ignores `etcd --version`, which the console's own inspection can run at the same time.
 const NO_ETCD_SERVER_TEST: &str = "! for p in $(pidof etcd); do tr '\\0' ' ' <\"/proc/$p/cmdline\"; echo; done 2>/dev/null \
     | grep -qv -e '^$' -e ' --version '";
 
@@ -39,7 +39,7 @@ pub(crate) struct ProvisionHost<'a> {
     /// The index in `params.members`.
     pub index: usize,
     facts: Option<&'a HostFacts>,
-    surveyed: &'a SurveyedHost,
+    inspected: &'a InspectedHost,
     footprint: &'a InstallLayout,
 }
 
@@ -47,17 +47,18 @@ impl<'a> Provision<'a> {
     pub fn new(
         params: &'a InstallParams,
         hosts: &'a [HostSummary],
-        survey: &'a Survey,
+        inspection: &'a ProvisionInspection,
         release: &'a ResolvedRelease,
     ) -> Self {
-        let pairs = hosts.iter().zip(&survey.hosts).enumerate();
-        let to_member_host = |(index, (host, surveyed)): (usize, (&'a HostSummary, &'a SurveyedHost))| ProvisionHost {
-            host,
-            index,
-            facts: surveyed.facts.as_ref().ok(),
-            surveyed,
-            footprint: &surveyed.blueprint.footprint,
-        };
+        let pairs = hosts.iter().zip(&inspection.hosts).enumerate();
+        let to_member_host =
+            |(index, (host, inspected)): (usize, (&'a HostSummary, &'a InspectedHost))| ProvisionHost {
+                host,
+                index,
+                facts: inspected.facts.as_ref().ok(),
+                inspected,
+                footprint: &inspected.blueprint.footprint,
+            };
         Self { params, release, hosts: pairs.map(to_member_host).collect() }
     }
 
@@ -175,7 +176,7 @@ impl<'a> Provision<'a> {
         }
         // Packages create the default data directory even if another one is configured.
         if member_host.footprint.data_dir != DEFAULT_DATA_DIR
-            && !member_host.surveyed.ownership.contains_key(DEFAULT_DATA_DIR)
+            && !member_host.inspected.ownership.contains_key(DEFAULT_DATA_DIR)
         {
             let remove = Run::new(["rmdir", "--ignore-fail-on-non-empty", DEFAULT_DATA_DIR]);
             work.undo.push(Action::from(remove).unless(Condition::absent(DEFAULT_DATA_DIR)));
@@ -185,11 +186,11 @@ impl<'a> Provision<'a> {
 
     fn directories(&self, member_host: &ProvisionHost<'_>) -> ReversibleActions {
         let (blueprint, InstallLayout { user, data_dir, .. }) =
-            (&member_host.surveyed.blueprint, member_host.footprint);
+            (&member_host.inspected.blueprint, member_host.footprint);
         let user_existed = member_host.etcd().is_some_and(|e| e.user_exists);
         let mut work = accounts::ensure_service_user(user, &blueprint.group, &blueprint.home, user_existed, data_dir);
         for directory in &blueprint.directories {
-            let before = member_host.surveyed.ownership.get(&directory.path);
+            let before = member_host.inspected.ownership.get(&directory.path);
             if before.is_none() || !directory.shared {
                 work = work.then(files::directory(&directory.path, &directory.ownership, before));
             }
@@ -214,7 +215,7 @@ impl<'a> Provision<'a> {
 
     /// Prepares for overwriting `path`: the rollback restores the existing file, or removes the file if it is new.
     pub fn back_up_before_overwrite(&self, member_host: &ProvisionHost<'_>, path: &str) -> ReversibleActions {
-        if member_host.surveyed.ownership.contains_key(path) {
+        if member_host.inspected.ownership.contains_key(path) {
             files::back_up(path, &self.params.token)
         } else {
             ReversibleActions { actions: Vec::new(), undo: vec![Run::new(["rm", "-f", path]).into()] }
@@ -237,7 +238,7 @@ impl<'a> Provision<'a> {
         };
         let is_new = unit.is_none() && self.params.source != BinarySource::Package;
         let unit = files::put(unit_path, &root, UNIT, unit, token)
-            .then(files::directory(drop_in_dir, &root_dir, member_host.surveyed.ownership.get(drop_in_dir)))
+            .then(files::directory(drop_in_dir, &root_dir, member_host.inspected.ownership.get(drop_in_dir)))
             .then(files::put(DROP_IN_PATH, &root, DROP_IN_CONTENT, etcd.and_then(|e| e.drop_in.as_deref()), token));
         conf.then(match is_new {
             true => systemd::with_first_load(unit, &member_host.footprint.unit),
@@ -318,14 +319,14 @@ impl ProvisionHost<'_> {
         release.then(service.enable_and_start(self.etcd().is_some_and(|e| e.unit_enabled)))
     }
 
-    /// A guard that no etcd process or data has appeared on the host since the survey. A retry can happen days after
-    /// the review.
+    /// A guard that no etcd process or data has appeared on the host since the inspection. A retry can happen days
+    /// after the review.
     fn no_other_etcd_guard(&self) -> ReversibleActions {
         // One command, to save round trips. pidof is normally installed with systemd's dependencies; without it, only
         // the directory tests apply.
         let (data_dir, mut is_stopped) = (&self.footprint.data_dir, NO_ETCD_SERVER_TEST);
         let mut arguments = vec![data_dir.as_str()];
-        if self.surveyed.shared {
+        if self.inspected.shared {
             is_stopped = "systemctl show --property=MainPID -- \"$2\" | grep -qx MainPID=0";
             arguments.push(self.footprint.unit.as_str());
         }

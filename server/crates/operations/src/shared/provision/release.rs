@@ -3,7 +3,7 @@
 //! Known upstream versions are verified against digests built into the console. Any other archive relies on the
 //! server's SHA256SUMS, and the plan warns about that.
 
-use super::survey::Survey;
+use super::inspect::ProvisionInspection;
 use crate::error::CallError;
 use crate::plan::Warning;
 use crate::plan::steps::binaries::Release;
@@ -43,8 +43,12 @@ impl ResolvedRelease {
 
 /// The version for a caller that named none. If the source has no suitable release, or only the hosts can reach it,
 /// this is the best known release, and the checks decide.
-pub(crate) async fn default_version(params: &InstallParams, survey: &Survey, restored: Option<Version>) -> Version {
-    let facts: Vec<_> = survey.hosts.iter().map(|surveyed| surveyed.facts.as_ref().ok()).collect();
+pub(crate) async fn default_version(
+    params: &InstallParams,
+    inspection: &ProvisionInspection,
+    restored: Option<Version>,
+) -> Version {
+    let facts: Vec<_> = inspection.hosts.iter().map(|inspected| inspected.facts.as_ref().ok()).collect();
     let arch = facts.iter().find_map(|facts| (*facts)?.arch).unwrap_or(Arch::Amd64);
     let found = match params.source.releases_on(&facts) {
         Some(available) => suggested_version(&available, restored),
@@ -53,19 +57,19 @@ pub(crate) async fn default_version(params: &InstallParams, survey: &Survey, res
     found.unwrap_or_else(|| default_candidates(restored)[0])
 }
 
-/// Determines the etcd release archive and its checksum for each CPU architecture among the surveyed hosts. The result
+/// Determines the etcd release archive and its checksum for each CPU architecture among the inspected hosts. The result
 /// has no releases if etcd is not installed from an archive.
-pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> ResolvedRelease {
+pub(crate) async fn resolve(params: &InstallParams, inspection: &ProvisionInspection) -> ResolvedRelease {
     if params.source == BinarySource::Package {
-        return ResolvedRelease { notes: package_notes(survey), ..ResolvedRelease::default() };
+        return ResolvedRelease { notes: package_notes(inspection), ..ResolvedRelease::default() };
     }
     if !params.source.uses_archive() {
         return ResolvedRelease::default();
     }
-    let reachable = survey
+    let reachable = inspection
         .hosts
         .iter()
-        .filter_map(|surveyed| Some((surveyed.connection.as_deref(), surveyed.facts.as_ref().ok()?)));
+        .filter_map(|inspected| Some((inspected.connection.as_deref(), inspected.facts.as_ref().ok()?)));
     let archive_targets = reachable.map(|(host, facts)| ArchiveTarget {
         host,
         arch: facts.arch,
@@ -113,13 +117,13 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<ArchiveT
     resolved
 }
 
-fn package_notes(survey: &Survey) -> Vec<String> {
+fn package_notes(inspection: &ProvisionInspection) -> Vec<String> {
     let mut notes = vec![
         "The packages come from each host's configured repositories. The console does not verify their checksums."
             .into(),
     ];
     let managers =
-        survey.hosts.iter().filter_map(|surveyed| Some(surveyed.facts.as_ref().ok()?.packages.as_ref()?.manager));
+        inspection.hosts.iter().filter_map(|inspected| Some(inspected.facts.as_ref().ok()?.packages.as_ref()?.manager));
     if managers.into_iter().any(|manager| manager == PackageManager::Apt) {
         notes.push("Do not purge the package: purging deletes /var/lib/etcd.".into());
     }

@@ -264,8 +264,8 @@ impl FileScope {
     }
 }
 
-/// The host-wide variables that are new since the `known_good` ones, if those are known. Other services may need them, so only
-/// the member's unit cancels them.
+/// The host-wide variables that are new since the `known_good` ones, if those are known. Other services may need them,
+/// so only the member's unit cancels them.
 pub fn new_variables<'a>(
     known_good: Option<&BTreeSet<String>>,
     present: impl IntoIterator<Item = &'a str>,

@@ -20,8 +20,8 @@ impl JoinPlan {
             .max();
         let Some(needed) = largest.map(disk::space_for_new_member) else { return };
 
-        for (host, surveyed) in self.hosts.iter().zip(&self.survey.hosts) {
-            if let Ok(facts) = &surveyed.facts {
+        for (host, inspected) in self.hosts.iter().zip(&self.inspection.hosts) {
+            if let Ok(facts) = &inspected.facts {
                 self.checks.push(disk::free_space_check(&host.name, Ok(facts.data_free.0), needed, Verdict::Fail));
             }
         }

@@ -15,13 +15,13 @@ use crate::shared::membership::PlanningContext;
 impl JoinPlan {
     /// Plans the retirement of former members on the new hosts, and adjusts the hosts' facts to its result.
     pub(super) async fn inspect_former_members(&mut self, planner: &Planner, context: &PlanningContext) {
-        for (host, surveyed) in self.hosts.iter().zip(&mut self.survey.hosts) {
+        for (host, inspected) in self.hosts.iter().zip(&mut self.inspection.hosts) {
             let former = context.record.members.iter().find(|member| {
                 member.host.as_ref() == Some(&host.id)
                     && context.removed_externally.contains(&member.name)
                     && member.check_can_retire().is_ok()
             });
-            let Some((former, connection)) = former.zip(surveyed.connection.clone()) else { continue };
+            let Some((former, connection)) = former.zip(inspected.connection.clone()) else { continue };
 
             // Another tool can have started a new cluster there.
             let is_in_use = planner.serves_etcd(&context.record, &MemberTarget::from(former)).await.unwrap_or(true);
@@ -36,8 +36,8 @@ impl JoinPlan {
             let work = Retirement { service, data_dir: &former.data_dir, wal_dir: wal_dir.as_deref(), token }.actions();
             self.former.push((former.name.clone(), Lane::new(LaneLocation::for_host(host), work)));
 
-            let has_same_directory = former.data_dir.trim_end_matches('/') == surveyed.blueprint.footprint.data_dir;
-            surveyed.assume_retired([self.params.client_port, self.params.peer_port], has_same_directory);
+            let has_same_directory = former.data_dir.trim_end_matches('/') == inspected.blueprint.footprint.data_dir;
+            inspected.assume_retired([self.params.client_port, self.params.peer_port], has_same_directory);
         }
     }
 

@@ -13,7 +13,7 @@ use crate::planner::Planner;
 use crate::shared::certificates::{KeyPairFiles, TlsFiles};
 use crate::shared::membership::hosts::free_host_if_member_removed;
 use crate::shared::membership::{ClusterMember, PlanningContext};
-use crate::shared::provision::{self, Blueprint, PeerEndpoint, Survey, SurveyedHost};
+use crate::shared::provision::{self, Blueprint, InspectedHost, PeerEndpoint, ProvisionInspection};
 use futures::future::join_all;
 use quorate_domain::MemberId;
 use quorate_domain::clusters::is_local_url;
@@ -135,14 +135,14 @@ async fn inspect_layouts(
         (blueprint, facts.filter(|facts| has_same_paths && facts.packages.is_some() == has_packages))
     };
     let blueprints = blueprints.into_iter().zip(facts).map(with_facts).collect();
-    joining.survey = provision::survey_hosts(planner, &joining.params, &joining.hosts, blueprints).await;
-    for (host, surveyed) in joining.hosts.iter_mut().zip(&mut joining.survey.hosts) {
-        assume_member_removed(host, surveyed, request.leaving, &joining.params);
+    joining.inspection = provision::inspect_hosts(planner, &joining.params, &joining.hosts, blueprints).await;
+    for (host, inspected) in joining.hosts.iter_mut().zip(&mut joining.inspection.hosts) {
+        assume_member_removed(host, inspected, request.leaving, &joining.params);
     }
     joining.inspect_former_members(planner, context).await;
     Box::pin(joining.inspect_neighbors(planner, context)).await;
     let (release, port_checks, shared_certificates) = tokio::join!(
-        Box::pin(provision::resolve(&joining.params, &joining.survey)),
+        Box::pin(provision::resolve(&joining.params, &joining.inspection)),
         Box::pin(peer_port_checks(context, &joining)),
         Box::pin(shared_certificates(context, &template))
     );
@@ -150,10 +150,10 @@ async fn inspect_layouts(
     if is_automatic_source && joining.params.source == BinarySource::Download && !joining.release.is_available() {
         joining.params.source = BinarySource::Push;
         *request.source = Some(BinarySource::Push);
-        joining.release = provision::resolve(&joining.params, &joining.survey).await;
+        joining.release = provision::resolve(&joining.params, &joining.inspection).await;
     }
 
-    let mut checks = joining.survey.checks(&joining.params, &joining.hosts);
+    let mut checks = joining.inspection.checks(&joining.params, &joining.hosts);
     checks.extend(joining.release.checks.iter().cloned());
     let remaining_hosts = context.remaining(&joining.leaving_ids).filter_map(|member| member.host.clone());
     checks.extend(provision::same_machine_checks(
@@ -162,8 +162,8 @@ async fn inspect_layouts(
     checks.extend(port_checks);
     checks.extend(template_checks(&template));
     let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
-    for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
-        let present = existing_certificates(&template, new, surveyed).await;
+    for (new, inspected) in joining.new_members.iter_mut().zip(&joining.inspection.hosts) {
+        let present = existing_certificates(&template, new, inspected).await;
         let sources = CertificateSources {
             pki: &pki,
             present: &present,
@@ -171,8 +171,8 @@ async fn inspect_layouts(
             now: planner.environment.now(),
         };
         new.certificates = template.certificates(&new.translation, &new.config, &sources);
-        checks.extend(member_checks(&template, new, surveyed));
-        checks.extend(Box::pin(listener_check(new, surveyed, request.leaving)).await);
+        checks.extend(member_checks(&template, new, inspected));
+        checks.extend(Box::pin(listener_check(new, inspected, request.leaving)).await);
     }
     joining.checks.extend(checks);
     joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings()].concat();
@@ -187,8 +187,8 @@ async fn inspect_layouts(
 }
 
 /// A new member inherits the template's additional listeners.
-async fn listener_check(new: &NewMember, surveyed: &SurveyedHost, leaving: &[&ClusterMember]) -> Option<Check> {
-    let host = surveyed.connection.as_ref()?;
+async fn listener_check(new: &NewMember, inspected: &InspectedHost, leaving: &[&ClusterMember]) -> Option<Check> {
+    let host = inspected.connection.as_ref()?;
     // The member that is replaced can still hold these ports.
     if leaving.iter().any(|old| old.host.as_ref().is_some_and(|old_host| old_host.id == *host.id())) {
         return None;
@@ -224,7 +224,7 @@ async fn shared_certificates(context: &PlanningContext, template: &Template) -> 
     shared
 }
 
-/// Fills in the members' names. This must precede the host survey, because a member's paths depend on its name.
+/// Fills in the members' names. This must precede the host inspection, because a member's paths depend on its name.
 fn fill_member_names(context: &PlanningContext, joining: &mut JoinPlan, leaving: &[&ClusterMember]) {
     let names: Vec<String> = context.members.iter().map(ClusterMember::name).collect();
     let named_after_hosts = context.members.iter().all(|member| {
@@ -326,7 +326,7 @@ async fn translations(
 /// move aside must still fail its check.
 pub(super) fn assume_member_removed(
     host: &mut HostSummary,
-    surveyed: &mut SurveyedHost,
+    inspected: &mut InspectedHost,
     leaving: &[&ClusterMember],
     params: &InstallParams,
 ) {
@@ -338,8 +338,8 @@ pub(super) fn assume_member_removed(
         host.cluster = None;
     }
     if let Some(record) = member.retirable_record() {
-        let same_directory = record.data_dir.trim_end_matches('/') == surveyed.blueprint.footprint.data_dir;
-        surveyed.assume_retired([params.client_port, params.peer_port], same_directory);
+        let same_directory = record.data_dir.trim_end_matches('/') == inspected.blueprint.footprint.data_dir;
+        inspected.assume_retired([params.client_port, params.peer_port], same_directory);
     }
 }
 
@@ -375,10 +375,11 @@ async fn peer_port_checks(context: &PlanningContext, joining: &JoinPlan) -> Vec<
         let Ok((address, port)) = split_url(&existing.member_ref().peer_url) else { continue };
         old.push((PeerEndpoint { name, connection: existing.connection.as_ref(), address }, port));
     }
-    for ((host, surveyed), member) in joining.hosts.iter().zip(&joining.survey.hosts).zip(&joining.params.members) {
+    for ((host, inspected), member) in joining.hosts.iter().zip(&joining.inspection.hosts).zip(&joining.params.members)
+    {
         let end = PeerEndpoint {
             name: &host.name,
-            connection: surveyed.connection.as_ref(),
+            connection: inspected.connection.as_ref(),
             address: member.address.clone(),
         };
         new.push((end, joining.params.peer_port));
@@ -393,12 +394,12 @@ async fn peer_port_checks(context: &PlanningContext, joining: &JoinPlan) -> Vec<
 }
 
 /// The certificates that are already on the new host, for example from a failed member that ran there.
-async fn existing_certificates(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> TlsFiles {
-    let Some(host) = surveyed.connection.as_ref().filter(|_| !template.tls.pairs.is_empty()) else {
+async fn existing_certificates(template: &Template, new: &NewMember, inspected: &InspectedHost) -> TlsFiles {
+    let Some(host) = inspected.connection.as_ref().filter(|_| !template.tls.pairs.is_empty()) else {
         return TlsFiles::default();
     };
     let mut files = TlsFiles::read(host, &new.config).await.unwrap_or_default();
-    files.pairs.retain(|pair| surveyed.ownership.contains_key(&pair.key));
+    files.pairs.retain(|pair| inspected.ownership.contains_key(&pair.key));
     files
 }
 
@@ -432,9 +433,9 @@ pub(super) fn template_checks(template: &Template) -> Vec<Check> {
     checks
 }
 
-fn member_checks(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> Vec<Check> {
+fn member_checks(template: &Template, new: &NewMember, inspected: &InspectedHost) -> Vec<Check> {
     let mut checks = new.certificates.checks.clone();
-    let Ok(facts) = &surveyed.facts else { return checks };
+    let Ok(facts) = &inspected.facts else { return checks };
     let MemberTranslation { to, dns, .. } = &new.translation;
     let mut add = |kind: CheckKind, verdict, message: String, advice: &str| {
         checks.push(Check::new(kind, &to.name, verdict, message, advice));
@@ -454,7 +455,7 @@ fn member_checks(template: &Template, new: &NewMember, surveyed: &SurveyedHost) 
         let advice = "To use the package, refresh the host's package lists so that they offer this version";
         add(CheckKind::Package, Verdict::Warn, message, advice);
     }
-    for path in template.required_files().iter().filter(|path| !surveyed.ownership.contains_key(*path)) {
+    for path in template.required_files().iter().filter(|path| !inspected.ownership.contains_key(*path)) {
         let advice = "The console does not copy token signing keys or revocation lists. Copy the file to this host";
         add(CheckKind::RequiredFile, Verdict::Fail, format!("{path} not found"), advice);
     }
@@ -467,6 +468,6 @@ impl JoinPlan {
         let message = format!("cannot copy the configuration of an existing member: {reason}");
         let advice = "At least one member must run as a systemd unit on a registered, reachable host";
         self.checks.push(Check::new(CheckKind::Settings, "", Verdict::Fail, message, advice));
-        Self { new_members: Vec::new(), survey: Survey::default(), ..self }
+        Self { new_members: Vec::new(), inspection: ProvisionInspection::default(), ..self }
     }
 }

@@ -26,8 +26,8 @@ struct Neighbor {
 }
 
 impl Neighbor {
-    /// The unit, data directory, ports and files that `new` would take from this member. The host survey cannot find
-    /// all of them, because this member may be stopped.
+    /// The unit, data directory, ports and files that `new` would take from this member. The host inspection cannot
+    /// find all of them, because this member may be stopped.
     fn conflicts(&self, new: &NewMember) -> Vec<String> {
         let mut conflicts = Vec::new();
         if self.record.layout.unit == new.record.layout.unit {
@@ -119,11 +119,12 @@ async fn read(
 }
 
 impl JoinPlan {
-    /// Checks each new member against the other clusters' members on its host, and adjusts the survey so that the host
-    /// checks do not fail merely because those members exist.
+    /// Checks each new member against the other clusters' members on its host, and adjusts the inspection so that the
+    /// host checks do not fail merely because those members exist.
     pub(super) async fn inspect_neighbors(&mut self, planner: &Planner, context: &PlanningContext) {
         let own = &context.record.id;
-        for ((host, surveyed), new) in self.hosts.iter_mut().zip(&mut self.survey.hosts).zip(&mut self.new_members) {
+        for ((host, inspected), new) in self.hosts.iter_mut().zip(&mut self.inspection.hosts).zip(&mut self.new_members)
+        {
             let has_own_member = context
                 .remaining(&self.leaving_ids)
                 .any(|member| member.host.as_ref().is_some_and(|member_host| member_host.id == host.id));
@@ -131,9 +132,9 @@ impl JoinPlan {
                 continue;
             }
             host.cluster = None;
-            surveyed.assume_shared();
+            inspected.assume_shared();
             // Another check reports an unreachable host.
-            let (Some(connection), Ok(facts)) = (&surveyed.connection, &surveyed.facts) else { continue };
+            let (Some(connection), Ok(facts)) = (&inspected.connection, &inspected.facts) else { continue };
             self.checks.extend(shared_binary_check(&host.name, &facts.etcd, &self.params));
             match read(planner, own, host, connection).await {
                 Ok((neighbors, tls)) => {

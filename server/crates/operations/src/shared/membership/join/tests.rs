@@ -50,8 +50,13 @@ pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&C
     let translations = hosts.iter().map(|host| translation(&template, host)).collect();
     let installed = vec![EtcdFacts::default(); hosts.len()];
     let blueprints = joining.derive_new_members(context, &template, translations, &installed).expect("a configuration");
-    joining.survey = Survey::from_facts(hosts.iter().map(facts).collect());
-    joining.survey.hosts.iter_mut().zip(blueprints).for_each(|(surveyed, blueprint)| surveyed.blueprint = blueprint);
+    joining.inspection = ProvisionInspection::from_facts(hosts.iter().map(facts).collect());
+    joining
+        .inspection
+        .hosts
+        .iter_mut()
+        .zip(blueprints)
+        .for_each(|(inspected, blueprint)| inspected.blueprint = blueprint);
     joining.release = ResolvedRelease::from_archive(&joining.params, Arch::Amd64, "ab12");
     joining
 }
@@ -94,11 +99,11 @@ fn checks_on_a_reused_host_ignore_only_conflicts_with_the_member_being_removed()
         let leaving = [&context.members[2]];
         let mut joining = join_plan(context, &[3], &leaving);
         joining.hosts[0].cluster = Some(context.record.id.clone());
-        if let Ok(facts) = &mut joining.survey.hosts[0].facts {
+        if let Ok(facts) = &mut joining.inspection.hosts[0].facts {
             (facts.etcd.running, facts.etcd.data_dir_has_member) = (true, true);
         }
-        assume_member_removed(&mut joining.hosts[0], &mut joining.survey.hosts[0], &leaving, &joining.params);
-        let checks = joining.survey.checks(&joining.params, &joining.hosts).into_iter();
+        assume_member_removed(&mut joining.hosts[0], &mut joining.inspection.hosts[0], &leaving, &joining.params);
+        let checks = joining.inspection.checks(&joining.params, &joining.hosts).into_iter();
         checks.filter(|check| check.verdict == Verdict::Fail).map(|check| check.name).collect()
     };
     assert_eq!(failed_checks(&context), Vec::<String>::new());

@@ -18,13 +18,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Default)]
-pub(crate) struct Survey {
-    /// The surveyed hosts, in the order of the members.
-    pub hosts: Vec<SurveyedHost>,
+pub(crate) struct ProvisionInspection {
+    /// The inspected hosts, in the order of the members.
+    pub hosts: Vec<InspectedHost>,
     network_checks: Vec<Check>,
 }
 
-pub(crate) struct SurveyedHost {
+pub(crate) struct InspectedHost {
     pub connection: Option<Arc<Host>>,
     /// The error says why the host could not be inspected.
     pub facts: Result<HostFacts, CallError>,
@@ -35,9 +35,9 @@ pub(crate) struct SurveyedHost {
     pub shared: bool,
 }
 
-impl SurveyedHost {
-    /// Adjusts the survey for a host on which other clusters' members keep running. Only the new member's unit must be
-    /// stopped, and existing directories other than its data directory keep their ownership.
+impl InspectedHost {
+    /// Adjusts the inspection for a host on which other clusters' members keep running. Only the new member's unit must
+    /// be stopped, and existing directories other than its data directory keep their ownership.
     pub(crate) fn assume_shared(&mut self) {
         self.shared = true;
         for directory in &mut self.blueprint.directories {
@@ -67,44 +67,44 @@ pub(crate) fn default_peer_address(host: &HostSummary, facts: Option<&HostFacts>
 }
 
 /// Inspects all hosts in parallel, each for its blueprint, unless the caller has just gathered its facts for that blueprint. Then tests the peer port of each pair, and the client ports.
-pub(crate) async fn survey_hosts(
+pub(crate) async fn inspect_hosts(
     planner: &Planner,
     params: &InstallParams,
     hosts: &[HostSummary],
     blueprints: Vec<(Blueprint, Option<HostFacts>)>,
-) -> Survey {
-    let surveys = hosts
+) -> ProvisionInspection {
+    let inspections = hosts
         .iter()
         .zip(blueprints)
-        .map(|(host, (blueprint, known))| survey_host(planner, params, host, blueprint, known));
-    let surveyed = join_all(surveys).await;
-    let members = surveyed.iter().zip(hosts).zip(&params.members);
-    let endpoints = members.map(|((surveyed, host), member)| connectivity::PeerEndpoint {
+        .map(|(host, (blueprint, known))| inspect_host(planner, params, host, blueprint, known));
+    let inspected = join_all(inspections).await;
+    let members = inspected.iter().zip(hosts).zip(&params.members);
+    let endpoints = members.map(|((inspected, host), member)| connectivity::PeerEndpoint {
         name: &host.name,
-        connection: surveyed.connection.as_ref(),
+        connection: inspected.connection.as_ref(),
         address: match member.address.as_str() {
-            "" => default_peer_address(host, surveyed.facts.as_ref().ok()),
+            "" => default_peer_address(host, inspected.facts.as_ref().ok()),
             chosen => chosen.to_owned(),
         },
     });
     let endpoints: Vec<connectivity::PeerEndpoint<'_>> = endpoints.collect();
     let network_checks = connectivity::probe(params, &endpoints).await;
-    Survey { hosts: surveyed, network_checks }
+    ProvisionInspection { hosts: inspected, network_checks }
 }
 
-async fn survey_host(
+async fn inspect_host(
     planner: &Planner,
     params: &InstallParams,
     host: &HostSummary,
     blueprint: Blueprint,
     known: Option<HostFacts>,
-) -> SurveyedHost {
-    match try_survey_host(planner, params, host, &blueprint, known).await {
+) -> InspectedHost {
+    match try_inspect_host(planner, params, host, &blueprint, known).await {
         Ok((connection, facts, ownership)) => {
-            SurveyedHost { connection: Some(connection), facts: Ok(facts), blueprint, ownership, shared: false }
+            InspectedHost { connection: Some(connection), facts: Ok(facts), blueprint, ownership, shared: false }
         }
         Err(reason) => {
-            SurveyedHost { connection: None, facts: Err(reason), blueprint, ownership: BTreeMap::new(), shared: false }
+            InspectedHost { connection: None, facts: Err(reason), blueprint, ownership: BTreeMap::new(), shared: false }
         }
     }
 }
@@ -133,7 +133,7 @@ pub(crate) async fn gather(
 
 type HostDetails = (Arc<Host>, HostFacts, BTreeMap<String, Ownership>);
 
-async fn try_survey_host(
+async fn try_inspect_host(
     planner: &Planner,
     params: &InstallParams,
     host: &HostSummary,
@@ -176,24 +176,26 @@ fn parse_stat(text: &str) -> BTreeMap<String, Ownership> {
         .collect()
 }
 
-impl Survey {
-    /// A survey with these facts and no network checks.
+impl ProvisionInspection {
+    /// An inspection with these facts and no network checks.
     #[cfg(test)]
     pub(crate) fn from_facts(facts: Vec<HostFacts>) -> Self {
-        let surveyed = |facts| SurveyedHost {
+        let inspected = |facts| InspectedHost {
             connection: None,
             facts: Ok(facts),
             blueprint: Blueprint::standard(DEFAULT_DATA_DIR),
             ownership: BTreeMap::new(),
             shared: false,
         };
-        Self { hosts: facts.into_iter().map(surveyed).collect(), network_checks: Vec::new() }
+        Self { hosts: facts.into_iter().map(inspected).collect(), network_checks: Vec::new() }
     }
 
     pub(crate) fn checks(&self, params: &InstallParams, hosts: &[HostSummary]) -> Vec<Check> {
         let mut checks = Vec::new();
-        for ((surveyed, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {
-            if current_and_legacy_paths(&undo_dir(&params.token)).iter().any(|dir| surveyed.ownership.contains_key(dir))
+        for ((inspected, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {
+            if current_and_legacy_paths(&undo_dir(&params.token))
+                .iter()
+                .any(|dir| inspected.ownership.contains_key(dir))
             {
                 checks.push(Check {
                     name: CheckKind::TokenUsed.name().into(),
@@ -203,13 +205,13 @@ impl Survey {
                     advice: "Enter another token, or omit it to generate a new one".into(),
                 });
             }
-            match &surveyed.facts {
+            match &inspected.facts {
                 Ok(facts) => checks.extend(preflight::install_checks(
                     host,
                     facts,
                     params,
                     &member.address,
-                    &surveyed.blueprint.footprint,
+                    &inspected.blueprint.footprint,
                 )),
                 Err(reason) => checks.push(Check {
                     name: CheckKind::Contact.name().into(),

@@ -18,16 +18,16 @@ const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 pub(super) const REPLICATES_SCRIPT: &str = "grep -qsaE '^postgres: .*wal(receiver|sender)' /proc/[0-9]*/cmdline";
 const MAX_WAIT_MINUTES: u32 = 1440;
 
-pub(crate) struct Survey {
+pub(crate) struct MaintenanceInspection {
     /// The requested cluster comes first.
     pub clusters: Vec<PlanningContext>,
-    pub hosts: Vec<SurveyedHost>,
+    pub hosts: Vec<MaintenanceHost>,
     pub checks: Vec<Check>,
     pub accepted: Vec<RebootRisk>,
     pub wait_seconds: u32,
 }
 
-pub(crate) struct SurveyedHost {
+pub(crate) struct MaintenanceHost {
     pub summary: HostSummary,
     pub boot_id: String,
     /// Whether PostgreSQL on the host sends or receives WAL.
@@ -45,7 +45,7 @@ pub(crate) struct HostedNode {
 }
 
 #[quorate_macros::boxed_futures]
-impl Survey {
+impl MaintenanceInspection {
     /// `selected` is empty for the hosts of all members. A selected host needs no member.
     pub async fn inspect(
         planner: &Planner,
@@ -68,7 +68,7 @@ impl Survey {
         let inspections: Vec<_> =
             hosts.into_iter().map(|host| inspect_host(planner, host, &clusters, accepted)).collect();
         let (hosts, checks): (Vec<_>, Vec<_>) = join_all(inspections).await.into_iter().unzip();
-        let mut survey = Self {
+        let mut inspection = Self {
             clusters,
             hosts,
             checks: checks.concat(),
@@ -76,8 +76,8 @@ impl Survey {
             wait_seconds: wait_minutes * 60,
         };
 
-        survey.find_patroni(planner).await?;
-        Ok(survey)
+        inspection.find_patroni(planner).await?;
+        Ok(inspection)
     }
 }
 
@@ -105,9 +105,9 @@ async fn inspect_host(
     summary: HostSummary,
     clusters: &[PlanningContext],
     accepted: &[RebootRisk],
-) -> (SurveyedHost, Vec<Check>) {
+) -> (MaintenanceHost, Vec<Check>) {
     let name = summary.name.clone();
-    let mut host = SurveyedHost {
+    let mut host = MaintenanceHost {
         summary,
         boot_id: String::new(),
         replicates: false,
@@ -136,7 +136,7 @@ async fn inspect_host(
     (host, checks)
 }
 
-async fn read_boot(planner: &Planner, host: &mut SurveyedHost) -> Result<(), CallError> {
+async fn read_boot(planner: &Planner, host: &mut MaintenanceHost) -> Result<(), CallError> {
     let command = Command::script(r#"cat "$1" && sh -c "$2""#, &[BOOT_ID_PATH, REPLICATES_SCRIPT]);
     let connection = planner.connect(&host.summary.id, &host.summary.name).await?;
     let output = connection.run(command.root().deadline(Duration::from_secs(15))).await?;

@@ -32,7 +32,7 @@ struct Listing {
     sample: Option<HashMap<Ends, Traffic>>,
 }
 
-struct Survey<'a> {
+struct ConnectionInspection<'a> {
     members: &'a [ClusterMember],
     ports: Vec<u16>,
     /// One for each member.
@@ -42,31 +42,33 @@ struct Survey<'a> {
 }
 
 /// The connections of all clients, without the console, the peers and etcd's gateway. Sampling takes 3 to 12 seconds.
-pub(crate) async fn survey_connections(planner: &Planner, context: &PlanningContext, samples: bool) -> Connections {
+pub(crate) async fn inspect_connections(planner: &Planner, context: &PlanningContext, samples: bool) -> Connections {
     let members = context.members.as_slice();
     let ports = Vec::from_iter(members.iter().flat_map(client_ports).collect::<BTreeSet<u16>>());
     let listings = members.iter().map(|_| Listing::default()).collect();
-    let mut survey = Survey { members, ports, listings, console: HashSet::new(), gaps: Vec::new() };
-    survey.gaps.extend(context.observation.as_ref().err().map(|error| format!("The members are unknown: {error}.")));
+    let mut inspection = ConnectionInspection { members, ports, listings, console: HashSet::new(), gaps: Vec::new() };
+    inspection
+        .gaps
+        .extend(context.observation.as_ref().err().map(|error| format!("The members are unknown: {error}.")));
 
-    survey.list_sockets().await;
+    inspection.list_sockets().await;
     if samples {
-        survey.sample().await;
+        inspection.sample().await;
         // A connection that was opened meanwhile can be the console's or etcd's own.
-        survey.list_sockets().await;
+        inspection.list_sockets().await;
     }
 
     let hosts = planner.hosts.all_hosts().await.unwrap_or_default();
     let addresses = Vec::from_iter(hosts.iter().map(|host| known_addresses(std::slice::from_ref(host))));
     let mut all = Vec::new();
     for (index, member) in members.iter().enumerate() {
-        for (ip, program, traffic) in survey.clients_of(index) {
+        for (ip, program, traffic) in inspection.clients_of(index) {
             let registered = addresses.iter().position(|known| known.contains(&ip.to_string()));
             let host = if ip.is_loopback() { member.host.as_ref() } else { registered.map(|found| &hosts[found]) };
             all.push(connection(ip, host, program, traffic));
         }
     }
-    Connections { all, gaps: survey.gaps }
+    Connections { all, gaps: inspection.gaps }
 }
 
 fn connection(ip: IpAddr, host: Option<&HostSummary>, program: &str, traffic: Traffic) -> ClientConnection {
@@ -89,7 +91,7 @@ fn client_ports(member: &ClusterMember) -> BTreeSet<u16> {
 }
 
 #[quorate_macros::boxed_futures]
-impl Survey<'_> {
+impl ConnectionInspection<'_> {
     async fn list_sockets(&mut self) {
         let members = self.members;
         let reads: Vec<_> = members.iter().map(|member| read_sockets(member, &self.ports)).collect();
@@ -128,7 +130,7 @@ impl Survey<'_> {
     }
 }
 
-impl Survey<'_> {
+impl ConnectionInspection<'_> {
     fn incoming(&self, index: usize) -> Vec<Ends> {
         let ports = client_ports(&self.members[index]);
         let sockets = self.listings[index].sockets.iter().filter(|socket| ports.contains(&socket.local.port()));
@@ -229,12 +231,17 @@ mod tests {
         };
         let context = crate::shared::membership::sample::context(1, &[]);
         let console = ["10.0.0.9:1".parse().unwrap()].into();
-        let survey =
-            Survey { members: &context.members, ports: vec![2379], listings: vec![listing], console, gaps: Vec::new() };
+        let inspection = ConnectionInspection {
+            members: &context.members,
+            ports: vec![2379],
+            listings: vec![listing],
+            console,
+            gaps: Vec::new(),
+        };
 
         let describe = |(ip, program, traffic): (IpAddr, &str, Traffic)| format!("{ip} {program} {traffic:?}");
-        let clients = Vec::from_iter(survey.clients_of(0).into_iter().map(describe));
+        let clients = Vec::from_iter(inspection.clients_of(0).into_iter().map(describe));
         assert_eq!(clients, ["10.0.0.7  Plain", "10.0.0.8  PlainPatroni", "10.0.0.9  Idle", "::1 coredns Tls"]);
-        assert_eq!(survey.listed_clients(0), [2, 3, 5]);
+        assert_eq!(inspection.listed_clients(0), [2, 3, 5]);
     }
 }
