@@ -53,34 +53,7 @@ async fn inspect_layouts(
 
     let mut joining = JoinPlan::new(context, &request, hosts);
     if context.record.members.iter().any(|member| member.layout.is_containerized()) {
-        for (member, host) in request.members.iter_mut().zip(joining.hosts.clone()) {
-            let result = Box::pin(joining.inspect_returning_member(planner, context, &host)).await;
-            match result {
-                Ok(returning) => {
-                    if quorate_domain::names::check_name(&returning.record.name).is_ok() {
-                        member.name.clone_from(&returning.record.name);
-                    }
-                    joining.returning.push(returning);
-                }
-                Err(reason) => {
-                    let advice = match context.record.members.iter().any(|member| member.layout.is_static_pod()) {
-                        true => {
-                            "Wait until a former member is fenced. On a new node, run `kubeadm join --control-plane`"
-                        }
-                        false => {
-                            "Wait until a former member is fenced. On a new host, create the container without starting it"
-                        }
-                    };
-                    joining.checks.push(Check::new(
-                        CheckKind::Manifest,
-                        &host.name,
-                        Verdict::Fail,
-                        reason.to_string(),
-                        advice,
-                    ));
-                }
-            }
-        }
+        Box::pin(reuse_containers(planner, context, &mut joining, request.members)).await;
         return Ok(joining);
     }
     // On a host that is shared with another cluster, reuse the old member's unit. An installation could overwrite the
@@ -90,27 +63,82 @@ async fn inspect_layouts(
         && let Some(old) = request.leaving.iter().find(|old| old.host.as_ref().is_some_and(|own| own.id == host.id))
         && !is_uninstalled(old.connection.as_deref(), &old.layout()).await
     {
-        match joining.reuse_unit(context, old) {
-            Ok(returning) => {
-                // An adopted member can have a name that the parameters do not accept.
-                if quorate_domain::names::check_name(&returning.record.name).is_ok() {
-                    request.members.iter_mut().for_each(|member| member.name.clone_from(&returning.record.name));
-                }
-                joining.returning.push(returning);
-                joining.warnings.push(Warning::Cost(format!(
-                    "{} also hosts a member of another cluster, so nothing is installed. The new member keeps the \
-                     name, URLs, unit, binary and certificates of the old member",
-                    host.name
-                )));
-            }
-            Err(reason) => {
-                let message = format!("cannot reuse the unit of {}: {reason}", old.name());
-                let advice = "Correct this on the host, or select another host";
-                joining.checks.push(Check::new(CheckKind::Settings, &host.name, Verdict::Fail, message, advice));
-            }
-        }
+        reuse_old_unit(context, &mut joining, host, old, request.members);
         return Ok(joining);
     }
+    Box::pin(copy_template(planner, context, joining, request)).await
+}
+
+/// Each new member returns with the manifest or the container that is on its host.
+async fn reuse_containers(
+    planner: &Planner,
+    context: &PlanningContext,
+    joining: &mut JoinPlan,
+    members: &mut [InstallMember],
+) {
+    for (member, host) in members.iter_mut().zip(joining.hosts.clone()) {
+        let result = Box::pin(joining.inspect_returning_member(planner, context, &host)).await;
+        match result {
+            Ok(returning) => {
+                if quorate_domain::names::check_name(&returning.record.name).is_ok() {
+                    member.name.clone_from(&returning.record.name);
+                }
+                joining.returning.push(returning);
+            }
+            Err(reason) => {
+                let advice = match context.record.members.iter().any(|member| member.layout.is_static_pod()) {
+                    true => "Wait until a former member is fenced. On a new node, run `kubeadm join --control-plane`",
+                    false => {
+                        "Wait until a former member is fenced. On a new host, create the container without starting it"
+                    }
+                };
+                joining.checks.push(Check::new(
+                    CheckKind::Manifest,
+                    &host.name,
+                    Verdict::Fail,
+                    reason.to_string(),
+                    advice,
+                ));
+            }
+        }
+    }
+}
+
+fn reuse_old_unit(
+    context: &PlanningContext,
+    joining: &mut JoinPlan,
+    host: &HostSummary,
+    old: &ClusterMember,
+    members: &mut [InstallMember],
+) {
+    match joining.reuse_unit(context, old) {
+        Ok(returning) => {
+            // An adopted member can have a name that the parameters do not accept.
+            if quorate_domain::names::check_name(&returning.record.name).is_ok() {
+                members.iter_mut().for_each(|member| member.name.clone_from(&returning.record.name));
+            }
+            joining.returning.push(returning);
+            joining.warnings.push(Warning::Cost(format!(
+                "{} also hosts a member of another cluster, so nothing is installed. The new member keeps the \
+                 name, URLs, unit, binary and certificates of the old member",
+                host.name
+            )));
+        }
+        Err(reason) => {
+            let message = format!("cannot reuse the unit of {}: {reason}", old.name());
+            let advice = "Correct this on the host, or select another host";
+            joining.checks.push(Check::new(CheckKind::Settings, &host.name, Verdict::Fail, message, advice));
+        }
+    }
+}
+
+/// Installs the new members with the layout of an existing member.
+async fn copy_template(
+    planner: &Planner,
+    context: &PlanningContext,
+    mut joining: JoinPlan,
+    request: JoinRequest<'_>,
+) -> Result<JoinPlan, PlanError> {
     let template = match Template::read(context, &joining.leaving_ids).await {
         Ok(template) => template,
         Err(reason) => return Ok(joining.without_template(&reason.to_string())),
@@ -153,28 +181,9 @@ async fn inspect_layouts(
         joining.release = provision::resolve(&joining.params, &joining.inspection).await;
     }
 
-    let mut checks = joining.inspection.checks(&joining.params, &joining.hosts);
-    checks.extend(joining.release.checks.iter().cloned());
-    let remaining_hosts = context.remaining(&joining.leaving_ids).filter_map(|member| member.host.clone());
-    checks.extend(provision::same_machine_checks(
-        &joining.hosts.iter().cloned().chain(remaining_hosts).collect::<Vec<_>>(),
-    ));
-    checks.extend(port_checks);
-    checks.extend(template_checks(&template));
-    let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
-    for (new, inspected) in joining.new_members.iter_mut().zip(&joining.inspection.hosts) {
-        let present = existing_certificates(&template, new, inspected).await;
-        let sources = CertificateSources {
-            pki: &pki,
-            present: &present,
-            shared: &new.shared_tls,
-            now: planner.environment.now(),
-        };
-        new.certificates = template.certificates(&new.translation, &new.config, &sources);
-        checks.extend(member_checks(&template, new, inspected));
-        checks.extend(Box::pin(listener_check(new, inspected, request.leaving)).await);
-    }
-    joining.checks.extend(checks);
+    let checks = host_checks(context, &joining);
+    joining.checks.extend([checks, port_checks, template_checks(&template)].concat());
+    Box::pin(inspect_new_members(planner, context, &mut joining, &template, request.leaving)).await?;
     joining.warnings = [joining.release.warnings.clone(), joining.former_member_warnings()].concat();
     for shared in shared_certificates {
         for new in &joining.new_members {
@@ -184,6 +193,40 @@ async fn inspect_layouts(
         }
     }
     Ok(joining)
+}
+
+fn host_checks(context: &PlanningContext, joining: &JoinPlan) -> Vec<Check> {
+    let mut checks = joining.inspection.checks(&joining.params, &joining.hosts);
+    checks.extend(joining.release.checks.iter().cloned());
+    let remaining_hosts = context.remaining(&joining.leaving_ids).filter_map(|member| member.host.clone());
+    checks.extend(provision::same_machine_checks(
+        &joining.hosts.iter().cloned().chain(remaining_hosts).collect::<Vec<_>>(),
+    ));
+    checks
+}
+
+/// Selects the certificates of each new member, and checks its files and listeners.
+async fn inspect_new_members(
+    planner: &Planner,
+    context: &PlanningContext,
+    joining: &mut JoinPlan,
+    template: &Template,
+    leaving: &[&ClusterMember],
+) -> Result<(), PlanError> {
+    let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
+    for (new, inspected) in joining.new_members.iter_mut().zip(&joining.inspection.hosts) {
+        let present = existing_certificates(template, new, inspected).await;
+        let sources = CertificateSources {
+            pki: &pki,
+            present: &present,
+            shared: &new.shared_tls,
+            now: planner.environment.now(),
+        };
+        new.certificates = template.certificates(&new.translation, &new.config, &sources);
+        joining.checks.extend(member_checks(template, new, inspected));
+        joining.checks.extend(Box::pin(listener_check(new, inspected, leaving)).await);
+    }
+    Ok(())
 }
 
 /// A new member inherits the template's additional listeners.
