@@ -5,6 +5,8 @@
 mod certificates;
 mod decision;
 mod host;
+mod inspect;
+mod member;
 mod quorum;
 #[cfg(test)]
 pub(crate) mod tests;

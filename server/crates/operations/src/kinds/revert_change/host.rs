@@ -19,6 +19,10 @@ const STAMP_SCRIPT: &str = r#"export LC_ALL=C; IFS=
 for pattern; do stat -Lc '%n %.9Y %U %G %a' -- $pattern; done 2>/dev/null | sha256sum | cut -c1-32"#;
 const HAS_DATA_SCRIPT: &str = r#"[ -s "$1/member/snap/db" ] && ls -- "$2"/*.wal >/dev/null"#;
 
+pub(super) fn of(member: &InspectedMember) -> Result<&Host, CallError> {
+    member.inspection.connection.as_deref().ok_or_else(|| "not connected".into())
+}
+
 pub(super) async fn ask(host: &Host, arguments: &[&str]) -> Result<String, CallError> {
     let output = Box::pin(host.run_ok(Command::script(SCRIPT, arguments).root().deadline(TIMEOUT))).await?;
     Ok(output.text().trim().to_owned())
