@@ -3,6 +3,7 @@
 //! An inspection changes nothing. Trial starts, network probes and the caching of tools are not part of it.
 
 mod directories;
+pub(crate) mod discover;
 pub(crate) mod host;
 pub(crate) mod installation;
 pub(crate) mod listen_check;

@@ -2,9 +2,9 @@
 //! reads users, sessions or secrets directly.
 
 pub(crate) mod addresses;
-pub(crate) mod discover;
 pub mod former_members;
 pub(crate) mod host_watch;
+pub(crate) mod locate;
 pub mod observe;
 pub(crate) mod open_clients;
 pub(crate) mod quorum_probe;

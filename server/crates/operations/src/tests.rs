@@ -7,7 +7,7 @@ use std::path::Path;
 const ORDER: &[(&str, &str)] = &[
     ("plan", "shell effect service steps config config_actions file_set retire rescue durability digest impact result"),
     ("inspection", ""),
-    ("planner", "turns host_watch addresses route open_clients quorum_probe observe former_members discover"),
+    ("planner", "turns host_watch addresses route open_clients quorum_probe observe former_members locate"),
     (
         "shared",
         "certificates capabilities bulk consistency managed_by provision shutdowns membership space upgrade_clients \

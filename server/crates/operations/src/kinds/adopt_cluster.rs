@@ -107,7 +107,7 @@ fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Sch
         access: inspection.imports.access.clone().or_else(|| params.access.clone()),
         daily_backup: params.daily_backup,
         continuous_backup: params.continuous_backup(),
-        managed_by: crate::planner::discover::managed_by(
+        managed_by: crate::inspection::discover::managed_by(
             inspection.members.iter().flat_map(|m| m.other_tools.iter().copied()),
         ),
     }

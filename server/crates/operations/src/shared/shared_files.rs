@@ -2,11 +2,11 @@
 //! `etcd-events.service`.
 
 use crate::error::{CallError, PlanError};
+use crate::inspection::discover;
 use crate::plan::config::MemberConfig;
 use crate::plan::effect::{Effect, LaneLocation, PkiWork};
 use crate::plan::{Lane, Plan};
 use crate::planner::Planner;
-use crate::planner::discover;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};

@@ -4,7 +4,7 @@ use super::inspect::{DEADLINE, status_error};
 use crate::error::CallError;
 use crate::plan::effect::{ClusterTarget, MemberTarget};
 use crate::planner::Planner;
-use crate::planner::discover::Locator;
+use crate::planner::locate::Locator;
 use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::{ConnectionMode, Scheme, client_url, is_local_url};

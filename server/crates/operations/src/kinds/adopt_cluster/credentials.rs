@@ -2,11 +2,12 @@
 
 use super::seed::SeedMember;
 use crate::error::{CallError, PlanError};
+use crate::inspection::discover::EtcdServer;
 use crate::plan::config::MemberConfig;
 use crate::plan::effect::{CredentialFiles, LaneLocation, PkiWork};
 use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Step};
-use crate::planner::discover::{EtcdServer, Locator};
+use crate::planner::locate::Locator;
 use crate::planner::{CredentialStore, Planner};
 use crate::shared::certificates::{credentials_id, is_credentials_id_in_use, read_ca, read_certificates};
 use async_trait::async_trait;

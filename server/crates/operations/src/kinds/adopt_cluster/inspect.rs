@@ -5,9 +5,10 @@ use super::credentials::{self, TlsImports};
 use super::seed::{self, SeedMember};
 use super::{connect, offline, routes};
 use crate::error::{CallError, PlanError};
+use crate::inspection::discover::{self, EtcdServer};
 use crate::plan::effect::{ClusterTarget, MemberTarget};
 use crate::planner::Planner;
-use crate::planner::discover::{self, EtcdServer, Locator, MemberLocation};
+use crate::planner::locate::{Locator, MemberLocation};
 use crate::planner::observe::advertised_target;
 use futures::future::join_all;
 use quorate_domain::clusters::{

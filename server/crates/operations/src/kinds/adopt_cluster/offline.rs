@@ -4,7 +4,7 @@ use super::seed::SeedMember;
 use crate::error::CallError;
 use crate::inspection::survivor;
 use crate::planner::Planner;
-use crate::planner::discover::Locator;
+use crate::planner::locate::Locator;
 use quorate_domain::names::{split_url, url_host};
 use quorate_etcd::{ListedMember, bootstrap_member_id};
 use quorate_remote::Command;

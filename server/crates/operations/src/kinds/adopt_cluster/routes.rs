@@ -1,8 +1,9 @@
 //! Finds a route to a member whose advertised URL does not work from the console, as in a container or behind NAT.
 
+use crate::inspection::discover::EtcdServer;
 use crate::plan::effect::{ClusterTarget, MemberTarget};
 use crate::planner::Planner;
-use crate::planner::discover::{EtcdServer, MemberLocation};
+use crate::planner::locate::MemberLocation;
 use crate::shared::membership::{addresses_of, has_address};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::{ClientRoute, client_url, is_local_url};

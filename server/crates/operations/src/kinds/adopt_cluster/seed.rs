@@ -1,8 +1,9 @@
 //! Finds the etcd on the host that the user selected, whether it runs or not.
 
 use crate::error::CallError;
+use crate::inspection::discover::{self, EtcdServer};
 use crate::planner::Planner;
-use crate::planner::discover::{self, EtcdServer, Locator};
+use crate::planner::locate::Locator;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Scheme, client_url};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;

@@ -1,8 +1,8 @@
 use super::credentials::TlsImports;
 use super::*;
+use crate::inspection::discover::EtcdServer;
 use crate::kinds::install_cluster::tests::host;
 use crate::plan::config::MemberConfig;
-use crate::planner::discover::EtcdServer;
 use quorate_domain::clusters::Layout;
 use quorate_domain::{MemberId, SecretId};
 use quorate_etcd::ListedMember;

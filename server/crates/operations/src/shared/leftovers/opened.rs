@@ -1,11 +1,11 @@
 //! Asks a host which files etcd would open at its next start. Somebody may have pointed it at old data by hand.
 
 use crate::error::CallError;
+use crate::inspection::discover::installed_servers;
 use crate::inspection::process::opened_paths;
 use crate::plan::config::MemberConfig;
 use crate::plan::config::settings::{data_dir, wal_dir};
 use crate::planner::Planner;
-use crate::planner::discover::installed_servers;
 use quorate_domain::clusters::Layout;
 use quorate_domain::hosts::HostSummary;
 use quorate_remote::Command;

@@ -81,9 +81,9 @@ impl JoinPlan {
     ) -> Result<ReturningMember, CallError> {
         let connection = planner.connect(&host.id, &host.name).await?;
         let server = if context.record.members.iter().any(|member| member.layout.is_static_pod()) {
-            crate::planner::discover::kubeadm_server(&connection).await.ok_or("no usable etcd manifest found")?
+            crate::inspection::discover::kubeadm_server(&connection).await.ok_or("no usable etcd manifest found")?
         } else {
-            let mut servers = Box::pin(crate::planner::discover::container_servers(&connection)).await?;
+            let mut servers = Box::pin(crate::inspection::discover::container_servers(&connection)).await?;
             servers
                 .pop()
                 .filter(|_| servers.is_empty())

@@ -1,8 +1,8 @@
 //! Matches members to registered hosts: first by the URLs that a running etcd advertises, then by the host's names and
 //! addresses, and last by resolving the member's host names.
 
-use super::{EtcdServer, command_output, installed_servers, processes};
 use crate::error::CallError;
+use crate::inspection::discover::{EtcdServer, command_output, installed_servers, processes};
 use crate::planner::Planner;
 use crate::planner::addresses::{addresses_of, has_address, host_of};
 use crate::planner::route;

@@ -2,12 +2,10 @@
 
 mod containers;
 mod external;
-mod locate;
 mod process;
 
 pub(crate) use containers::container_servers;
 pub(crate) use external::kubeadm_server;
-pub(crate) use locate::{Locator, MemberLocation};
 pub(crate) use process::EtcdServer;
 
 use crate::error::CallError;
@@ -142,7 +140,7 @@ pub(crate) fn managed_by(tools: impl Iterator<Item = &'static str>) -> String {
 }
 
 /// The output of a command, whatever its exit status.
-async fn command_output(host: &Host, command: Command) -> Result<String, CallError> {
+pub(crate) async fn command_output(host: &Host, command: Command) -> Result<String, CallError> {
     let output = host.run(command.root().deadline(DEADLINE)).await?;
     Ok(output.text().into_owned())
 }
