@@ -218,7 +218,7 @@ async fn backup_hides_the_sampled_key_names_and_a_restore_brings_them_back() {
     old.put_many(PREFIX, 200, quorate_etcd::PutLease::None).await;
     until_some(SETTLE_TIMEOUT, "the keys are sampled", async || {
         old.losses().await;
-        old.store.expected_states().await.unwrap().pop().filter(|(_, record)| record.witnesses().len() >= 16)
+        old.store.expected_states().await.unwrap().pop().filter(|(_, record)| record.sampled_keys().len() >= 16)
     })
     .await;
     old.console.stop().await;

@@ -94,7 +94,7 @@ mod tests {
             folder: Default::default(),
             before: count(20, 2),
             after: count(30, 4),
-            witnesses: Vec::new(),
+            sampled_keys: Vec::new(),
         }
     }
 

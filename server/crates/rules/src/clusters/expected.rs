@@ -14,7 +14,7 @@ mod tests;
 mod tolerance;
 
 pub use census::Census;
-pub use data::{DataReading, ExpectedData, KeyCount, RaftLog, Witness};
+pub use data::{DataReading, ExpectedData, KeyCount, RaftLog, SampledKey};
 pub use failover::ExpectedFailover;
 pub use loss::{BackupsBeforeLoss, DataLoss, DataLossKind, VolumeChange};
 pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
@@ -238,9 +238,9 @@ impl Expected {
     }
 
     /// The keys that the next reading must look up.
-    pub fn witnesses(&self) -> BTreeSet<&Key> {
-        let lost = self.data_losses.iter().flat_map(|loss| &loss.witnesses);
-        self.data.iter().flat_map(ExpectedData::witnesses).chain(lost).map(|witness| &witness.key).collect()
+    pub fn sampled_keys(&self) -> BTreeSet<&Key> {
+        let lost = self.data_losses.iter().flat_map(|loss| &loss.sampled_keys);
+        self.data.iter().flat_map(ExpectedData::sampled_keys).chain(lost).map(|sampled_key| &sampled_key.key).collect()
     }
 
     /// The empty census of the folders that may be lost in `reading`, if any. Without a reading, it has all folders.
@@ -270,10 +270,10 @@ impl Expected {
         self.lost_after().or(self.data.as_ref().map(|data| data.count.at))
     }
 
-    /// The losses without witnesses, and without the parts that other records hold.
+    /// The losses without sampled keys, and without the parts that other records hold.
     pub fn losses(&self) -> Losses {
-        let without_witnesses =
-            |loss: &DataLoss| DataLoss { folder: loss.folder.clone(), witnesses: Vec::new(), ..*loss };
+        let without_sampled_keys =
+            |loss: &DataLoss| DataLoss { folder: loss.folder.clone(), sampled_keys: Vec::new(), ..*loss };
         let failover = |since: fn(&ExpectedFailover) -> Option<Timestamp>| -> Vec<(String, Timestamp)> {
             self.failover.iter().filter_map(|(prefix, record)| since(record).map(|at| (prefix.clone(), at))).collect()
         };
@@ -282,7 +282,7 @@ impl Expected {
             patroni_without_replica: failover(ExpectedFailover::without_replica_since),
             paused_patroni: failover(ExpectedFailover::paused_since),
             patroni_names: patroni_clusters.map(|cluster| cluster.scope.name()).collect(),
-            data_losses: self.data_losses.iter().map(|loss| (without_witnesses(loss), Default::default())).collect(),
+            data_losses: self.data_losses.iter().map(|loss| (without_sampled_keys(loss), Default::default())).collect(),
             failure: self.failure.clone(),
             tolerance: self.tolerance.as_ref().filter(|tolerance| tolerance.is_lost()).cloned(),
             patroni: self.patroni.iter().filter_map(|(prefix, since)| Some((prefix.clone(), (*since)?))).collect(),

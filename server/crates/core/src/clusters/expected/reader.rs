@@ -20,7 +20,7 @@ pub(super) struct DataReader {
     census_at: Option<Instant>,
     /// The revision at which the last complete census began.
     census_revision: Option<u64>,
-    /// Why the last complete census has failed. The witnesses alone would never show a new folder.
+    /// Why the last complete census has failed. The sampled keys alone would never show a new folder.
     pub census_error: Option<String>,
     readable: Option<Vec<KeyRange>>,
     leased: LeasedRanges,

@@ -8,7 +8,7 @@ use quorate_domain::keys::Key;
 use quorate_etcd::pager::{KeyRange, PageSize, RangePager};
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd};
 use quorate_keys::VisibleKeys;
-use quorate_rules::clusters::expected::{Census, DataReading, Expected, RaftLog, Witness};
+use quorate_rules::clusters::expected::{Census, DataReading, Expected, RaftLog, SampledKey};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -47,15 +47,15 @@ pub(super) async fn read(
         is_partial: !matches!(readable, [(from, None)] if from.as_slice() <= [0].as_slice()),
         ..DataReading::default()
     };
-    member.look_up_witnesses(expected, &mut reading).await?;
+    member.look_up_sampled_keys(expected, &mut reading).await?;
 
     let is_new_history = expected.data.as_ref().is_none_or(|data| data.is_replaced_in(&reading));
     leased.forget_if_outdated(is_new_history, now);
     let mut patroni = expected.patroni_prefixes();
     if let Some(census) = expected.census((is_new_history || !is_census_due).then_some(&reading), now) {
         reading.census = Some(member.list(census, readable, leased, &mut patroni).await?);
-        // Otherwise a deletion during the census would replace the witnesses without a trace.
-        member.look_up_witnesses(expected, &mut reading).await?;
+        // Otherwise a deletion during the census would replace the sampled keys without a trace.
+        member.look_up_sampled_keys(expected, &mut reading).await?;
     }
 
     reading.patroni = member.patroni_clusters(&patroni).await?;
@@ -64,9 +64,9 @@ pub(super) async fn read(
     Ok(reading)
 }
 
-fn witness(pair: Pair) -> Witness {
+fn sampled_key(pair: Pair) -> SampledKey {
     let (create_revision, mod_revision) = (pair.create_revision.unsigned_abs(), pair.mod_revision.unsigned_abs());
-    Witness { key: Key(pair.key), create_revision, mod_revision }
+    SampledKey { key: Key(pair.key), create_revision, mod_revision }
 }
 
 fn keys_only() -> Range {
@@ -98,17 +98,17 @@ impl Member<'_> {
         Ok(found)
     }
 
-    async fn look_up_witnesses(&self, expected: &Expected, reading: &mut DataReading) -> Result<(), EtcdError> {
+    async fn look_up_sampled_keys(&self, expected: &Expected, reading: &mut DataReading) -> Result<(), EtcdError> {
         let keys =
-            Vec::from_iter(expected.witnesses().into_iter().map(|key| Range { from: key.0.clone(), ..keys_only() }));
+            Vec::from_iter(expected.sampled_keys().into_iter().map(|key| Range { from: key.0.clone(), ..keys_only() }));
         let found = self.look_up(&keys).await?;
-        reading.found = found.into_iter().map(|pair| (Key(pair.key.clone()), witness(pair))).collect();
+        reading.found = found.into_iter().map(|pair| (Key(pair.key.clone()), sampled_key(pair))).collect();
 
         if let Some((lost, revision)) = expected.data.as_ref().and_then(|data| data.past_to_check(reading)) {
             let then = Range { from: lost.key.0.clone(), revision: revision.cast_signed(), ..keys_only() };
             reading.denies_past |= match self.client.range(&then, TIMEOUT).await {
                 Err(error) if error.is_compacted() => false,
-                reply => reply?.pairs.pop().map(witness) != Some(lost),
+                reply => reply?.pairs.pop().map(sampled_key) != Some(lost),
             };
         }
         Ok(())
@@ -152,7 +152,7 @@ impl Member<'_> {
 
                 finder.add(&pair.key, pair.lease != 0);
                 if pair.lease == 0 {
-                    census.add(&witness(pair));
+                    census.add(&sampled_key(pair));
                 }
             }
         }

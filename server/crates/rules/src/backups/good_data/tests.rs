@@ -45,7 +45,7 @@ pub(crate) fn loss(kind: DataLossKind, before: (i64, u64), after: (i64, u64)) ->
         folder: Default::default(),
         before: count(before),
         after: count(after),
-        witnesses: vec![],
+        sampled_keys: vec![],
     }
 }
 

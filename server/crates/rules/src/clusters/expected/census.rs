@@ -1,15 +1,15 @@
-//! Reduces a listing of keys to a count and a few witnesses for each folder.
+//! Reduces a listing of keys to a count and a few sampled keys for each folder.
 
-use super::data::Witness;
+use super::data::SampledKey;
 use quorate_domain::keys::{Key, folders_of};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 pub(super) const MAX_FOLDERS: usize = 200;
 pub(super) const RECENT_KEYS: usize = 16;
-/// If four fifths of a folder are deleted, most of this many witnesses remain in one case of a hundred.
-const WITNESSES_PER_FOLDER: usize = 8;
-const MAX_WITNESS_KEY_BYTES: usize = 1024;
+/// If four fifths of a folder are deleted, most of this many sampled keys remain in one case of a hundred.
+const SAMPLED_KEYS_PER_FOLDER: usize = 8;
+const MAX_SAMPLED_KEY_BYTES: usize = 1024;
 const SYSTEM_NAMESPACE: &[u8] = b"/kube-system";
 const SYSTEM_NAMESPACE_KEY: &[u8] = b"namespaces/kube-system";
 
@@ -21,7 +21,7 @@ pub struct Census {
     pub listed: u64,
     pub(super) folders: BTreeMap<Vec<u8>, ListedFolder>,
     /// The most recently changed keys, newest first.
-    pub(super) recent: Vec<Witness>,
+    pub(super) recent: Vec<SampledKey>,
     pub(super) queues: Vec<Key>,
     /// Keys that were created up to this revision have lasted.
     pub(super) lasted: u64,
@@ -35,7 +35,7 @@ pub(super) struct ListedFolder {
     pub added: u64,
     /// The revision at which the record has counted the folder, if it has.
     pub previous_listing: Option<u64>,
-    pub sample: BTreeMap<(bool, bool, u64), Witness>,
+    pub sample: BTreeMap<(bool, bool, u64), SampledKey>,
 }
 
 fn is_in_system_namespace(key: &[u8]) -> bool {
@@ -57,8 +57,8 @@ impl Census {
     }
 
     /// Counts a key without a lease. Keys must be added in ascending order.
-    pub fn add(&mut self, witness: &Witness) {
-        let key = witness.key.as_bytes();
+    pub fn add(&mut self, sampled_key: &SampledKey) {
+        let key = sampled_key.key.as_bytes();
         if let Some(prefix) = key.strip_suffix(SYSTEM_NAMESPACE_KEY) {
             self.kubernetes_prefixes.push(Key(prefix.to_vec()));
         }
@@ -66,29 +66,29 @@ impl Census {
             return;
         }
 
-        let can_be_witness = key.len() <= MAX_WITNESS_KEY_BYTES;
-        let position = self.recent.partition_point(|recent| recent.mod_revision >= witness.mod_revision);
-        if can_be_witness && position < RECENT_KEYS {
-            self.recent.insert(position, witness.clone());
+        let can_be_sampled = key.len() <= MAX_SAMPLED_KEY_BYTES;
+        let position = self.recent.partition_point(|recent| recent.mod_revision >= sampled_key.mod_revision);
+        if can_be_sampled && position < RECENT_KEYS {
+            self.recent.insert(position, sampled_key.clone());
             self.recent.truncate(RECENT_KEYS);
         }
 
         // The lowest hashes are a uniform sample, which stays the same from one census to the next.
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
-        let (is_ordinary, is_fresh) = (!is_in_system_namespace(key), witness.create_revision > self.lasted);
+        let (is_ordinary, is_fresh) = (!is_in_system_namespace(key), sampled_key.create_revision > self.lasted);
         for name in folders_of(key) {
-            if name.len() > MAX_WITNESS_KEY_BYTES || !self.covers(name) {
+            if name.len() > MAX_SAMPLED_KEY_BYTES || !self.covers(name) {
                 continue;
             }
             let folder = self.folders.entry(name.to_vec()).or_default();
             // A script deletes in ascending order, so the first key shows when it began.
             let rank = (is_ordinary, is_fresh, if folder.keys == 0 { 0 } else { hash });
             folder.keys += 1;
-            folder.added += u64::from(folder.previous_listing.is_some_and(|then| witness.create_revision > then));
+            folder.added += u64::from(folder.previous_listing.is_some_and(|then| sampled_key.create_revision > then));
 
-            let is_full = folder.sample.len() >= WITNESSES_PER_FOLDER;
-            if can_be_witness && (!is_full || folder.sample.last_key_value().is_some_and(|(last, _)| rank < *last)) {
-                folder.sample.insert(rank, witness.clone());
+            let is_full = folder.sample.len() >= SAMPLED_KEYS_PER_FOLDER;
+            if can_be_sampled && (!is_full || folder.sample.last_key_value().is_some_and(|(last, _)| rank < *last)) {
+                folder.sample.insert(rank, sampled_key.clone());
                 if is_full {
                     folder.sample.pop_last();
                 }
@@ -114,10 +114,10 @@ impl Census {
     }
 
     /// Users of Kubernetes delete whole namespaces, but never `kube-system`. So only its keys show a loss.
-    pub(super) fn witnesses_of(&self, folder: &ListedFolder, kubernetes_prefixes: &[Key]) -> Vec<Witness> {
+    pub(super) fn sampled_keys_of(&self, folder: &ListedFolder, kubernetes_prefixes: &[Key]) -> Vec<SampledKey> {
         let prefixes = self.kubernetes_prefixes.iter().chain(kubernetes_prefixes);
         let is_kubernetes = |key: &[u8]| prefixes.clone().any(|prefix| prefix.is_prefix_of(key));
         let shows_loss = |key: &[u8]| is_in_system_namespace(key) || !is_kubernetes(key);
-        folder.sample.values().filter(|witness| shows_loss(witness.key.as_bytes())).cloned().collect()
+        folder.sample.values().filter(|sampled_key| shows_loss(sampled_key.key.as_bytes())).cloned().collect()
     }
 }

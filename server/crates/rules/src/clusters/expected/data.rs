@@ -1,6 +1,6 @@
-//! The data that a cluster should have: its largest folders, each with a few keys as witnesses.
+//! The data that a cluster should have: its largest folders, each with a few sampled keys.
 //!
-//! An emptied cluster keeps its ID and can overtake its old revision. The witnesses show that too, because in an
+//! An emptied cluster keeps its ID and can overtake its old revision. The sampled keys show that too, because in an
 //! unbroken history, a key never changes at a revision that has already passed.
 
 use super::census::{Census, ListedFolder, MAX_FOLDERS, RECENT_KEYS};
@@ -19,7 +19,7 @@ const LASTING_MILLIS: u64 = 5 * 60_000;
 const FIRST_READINGS_MILLIS: u64 = 15_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Witness {
+pub struct SampledKey {
     pub key: Key,
     pub create_revision: u64,
     pub mod_revision: u64,
@@ -40,9 +40,9 @@ pub struct DataReading {
     pub revision: u64,
     pub last_revision: u64,
     pub log: RaftLog,
-    /// The record's witnesses that exist. They were looked up after the census.
-    pub found: BTreeMap<Key, Witness>,
-    /// The witness of [`ExpectedData::past_to_check`] did not exist then. False if that revision is compacted.
+    /// The record's sampled keys that exist. They were looked up after the census.
+    pub found: BTreeMap<Key, SampledKey>,
+    /// The sampled key of [`ExpectedData::past_to_check`] did not exist then. False if that revision is compacted.
     pub denies_past: bool,
     /// The console's etcd user cannot read all keys.
     pub is_partial: bool,
@@ -64,7 +64,7 @@ pub struct ExpectedData {
     log: RaftLog,
     /// The most recently changed keys. A loss of recent writes touches few others.
     #[serde(rename = "witnesses")]
-    recent: Vec<Witness>,
+    recent: Vec<SampledKey>,
     /// The number of keys that the last complete census listed.
     pub listed: u64,
     #[serde(default)]
@@ -89,17 +89,17 @@ pub struct ExpectedData {
 }
 
 impl DataReading {
-    pub(super) fn find(&self, witness: &Witness) -> Option<&Witness> {
-        self.found.get(&witness.key)
+    pub(super) fn find(&self, sampled_key: &SampledKey) -> Option<&SampledKey> {
+        self.found.get(&sampled_key.key)
     }
 
     /// Whether the key exists, and was not created again.
-    pub(super) fn has(&self, witness: &Witness) -> bool {
-        self.find(witness).is_some_and(|found| found.create_revision == witness.create_revision)
+    pub(super) fn has(&self, sampled_key: &SampledKey) -> bool {
+        self.find(sampled_key).is_some_and(|found| found.create_revision == sampled_key.create_revision)
     }
 
-    pub(super) fn remaining(&self, witnesses: &[Witness]) -> Vec<Witness> {
-        witnesses.iter().filter_map(|witness| self.find(witness)).cloned().collect()
+    pub(super) fn remaining(&self, sampled_keys: &[SampledKey]) -> Vec<SampledKey> {
+        sampled_keys.iter().filter_map(|sampled_key| self.find(sampled_key)).cloned().collect()
     }
 
     fn complete_census(&self) -> Option<&Census> {
@@ -168,10 +168,12 @@ pub(super) fn compare(
     let after = KeyCount { keys, revision: reading.last_revision, at: now };
     let loss = replaced.map(|known| {
         // Fresh keys may be jobs, which no restore brings back.
-        let (lasting, fresh): (Vec<_>, Vec<_>) =
-            known.lost_witnesses(reading).cloned().partition(|witness| witness.create_revision <= known.lasted);
-        let witnesses = if lasting.is_empty() { fresh } else { lasting };
-        DataLoss::new(DataLossKind::Replaced, Key::default(), known.count, after, witnesses)
+        let (lasting, fresh): (Vec<_>, Vec<_>) = known
+            .lost_sampled_keys(reading)
+            .cloned()
+            .partition(|sampled_key| sampled_key.create_revision <= known.lasted);
+        let sampled_keys = if lasting.is_empty() { fresh } else { lasting };
+        DataLoss::new(DataLossKind::Replaced, Key::default(), known.count, after, sampled_keys)
     });
     (Some(first), Vec::from_iter(loss))
 }
@@ -193,22 +195,22 @@ impl ExpectedData {
         }
     }
 
-    pub(super) fn witnesses(&self) -> impl Iterator<Item = &Witness> {
-        self.folders.values().flat_map(|folder| &folder.witnesses).chain(&self.recent)
+    pub(super) fn sampled_keys(&self) -> impl Iterator<Item = &SampledKey> {
+        self.folders.values().flat_map(|folder| &folder.sampled_keys).chain(&self.recent)
     }
 
-    fn lost_witnesses<'a>(&'a self, reading: &'a DataReading) -> impl Iterator<Item = &'a Witness> {
-        self.witnesses().filter(|witness| !reading.has(witness))
+    fn lost_sampled_keys<'a>(&'a self, reading: &'a DataReading) -> impl Iterator<Item = &'a SampledKey> {
+        self.sampled_keys().filter(|sampled_key| !reading.has(sampled_key))
     }
 
-    /// A revision at which `witness` is known to have been as recorded.
-    fn confirmed_revision(&self, witness: &Witness) -> u64 {
-        self.count.revision.max(witness.mod_revision)
+    /// A revision at which `sampled_key` is known to have been as recorded.
+    fn confirmed_revision(&self, sampled_key: &SampledKey) -> u64 {
+        self.count.revision.max(sampled_key.mod_revision)
     }
 
-    /// A witness that is gone, and a past revision at which an unbroken history still has it.
-    pub fn past_to_check(&self, reading: &DataReading) -> Option<(Witness, u64)> {
-        let lost = self.lost_witnesses(reading).max_by_key(|witness| witness.mod_revision)?;
+    /// A sampled key that is gone, and a past revision at which an unbroken history still has it.
+    pub fn past_to_check(&self, reading: &DataReading) -> Option<(SampledKey, u64)> {
+        let lost = self.lost_sampled_keys(reading).max_by_key(|sampled_key| sampled_key.mod_revision)?;
         let revision = self.confirmed_revision(lost);
         (revision <= reading.revision).then(|| (lost.clone(), revision))
     }
@@ -219,21 +221,21 @@ impl ExpectedData {
     }
 
     pub fn is_replaced_in(&self, reading: &DataReading) -> bool {
-        let has_changed_in_the_past = |witness: &Witness| {
-            let revision = self.confirmed_revision(witness);
+        let has_changed_in_the_past = |sampled_key: &SampledKey| {
+            let revision = self.confirmed_revision(sampled_key);
             reading.revision < revision
-                || reading.find(witness).is_some_and(|found| {
-                    (found.mod_revision <= revision && found.mod_revision != witness.mod_revision)
-                        || (found.create_revision <= revision && found.create_revision != witness.create_revision)
+                || reading.find(sampled_key).is_some_and(|found| {
+                    (found.mod_revision <= revision && found.mod_revision != sampled_key.mod_revision)
+                        || (found.create_revision <= revision && found.create_revision != sampled_key.create_revision)
                 })
         };
         // A new log alone loses nothing: somebody may have restored a current snapshot.
-        let lacks_keys = self.lost_witnesses(reading).next().is_some()
+        let lacks_keys = self.lost_sampled_keys(reading).next().is_some()
             || reading.total().is_some_and(|keys| keys < self.count.keys && !self.is_outdated);
 
         reading.revision < self.count.revision
             || reading.denies_past
-            || self.witnesses().any(has_changed_in_the_past)
+            || self.sampled_keys().any(has_changed_in_the_past)
             || (self.has_new_log(reading) && lacks_keys)
     }
 
@@ -253,7 +255,8 @@ impl ExpectedData {
     }
 
     pub(super) fn excuse(&mut self, deletion: &OwnDeletion) {
-        if !self.own_deletions.contains(deletion) && self.witnesses().any(|witness| deletion.covers(witness)) {
+        if !self.own_deletions.contains(deletion) && self.sampled_keys().any(|sampled_key| deletion.covers(sampled_key))
+        {
             self.own_deletions.push(deletion.clone());
         }
     }
@@ -262,7 +265,7 @@ impl ExpectedData {
     pub(super) fn change_queue(&mut self, queue: &Key) {
         self.folders.retain(|name, _| !queue.is_prefix_of(name.as_bytes()));
         for (_, folder) in self.folders.iter_mut().filter(|(name, _)| name.is_prefix_of(queue.as_bytes())) {
-            folder.witnesses.retain(|witness| !queue.is_prefix_of(witness.key.as_bytes()));
+            folder.sampled_keys.retain(|sampled_key| !queue.is_prefix_of(sampled_key.key.as_bytes()));
             folder.forget_deletions();
         }
         self.is_outdated = true;
@@ -285,9 +288,9 @@ impl ExpectedData {
 
         let own = std::mem::take(&mut self.own_deletions);
         for folder in self.folders.values_mut() {
-            folder.follow_witnesses(&interval, |witness| {
-                own.iter().any(|deletion| deletion.covers(witness))
-                    || open.iter_mut().any(|loss| loss.extend(witness, reading, now))
+            folder.follow_sampled_keys(&interval, |sampled_key| {
+                own.iter().any(|deletion| deletion.covers(sampled_key))
+                    || open.iter_mut().any(|loss| loss.extend(sampled_key, reading, now))
             });
         }
         self.recent = reading.remaining(&self.recent);
@@ -298,8 +301,8 @@ impl ExpectedData {
             loss.after.keys = loss.after.keys.min(keys_in(&loss.folder));
         }
         let losses = self.lost_folders(&emptied, reading.is_partial).into_iter().map(
-            |(name, Emptying { before, witnesses, .. })| {
-                DataLoss::new(DataLossKind::Deleted, name.clone(), *before, after(keys_in(name)), witnesses.clone())
+            |(name, Emptying { before, sampled_keys, .. })| {
+                DataLoss::new(DataLossKind::Deleted, name.clone(), *before, after(keys_in(name)), sampled_keys.clone())
             },
         );
         let losses: Vec<DataLoss> = losses.collect();
@@ -324,9 +327,9 @@ impl ExpectedData {
             self.kubernetes_prefixes.clone_from(&census.kubernetes_prefixes);
         }
         for (name, listed) in &census.folders {
-            let witnesses = census.witnesses_of(listed, &self.kubernetes_prefixes);
+            let sampled_keys = census.sampled_keys_of(listed, &self.kubernetes_prefixes);
             let emptying =
-                self.folders.entry(Key(name.clone())).or_default().follow_census(listed, witnesses, interval);
+                self.folders.entry(Key(name.clone())).or_default().follow_census(listed, sampled_keys, interval);
             emptied.extend(emptying.map(|emptying| (Key(name.clone()), emptying)));
         }
 
@@ -338,9 +341,9 @@ impl ExpectedData {
             }
         }
 
-        self.recent.retain(|witness| !census.covers(witness.key.as_bytes()));
+        self.recent.retain(|sampled_key| !census.covers(sampled_key.key.as_bytes()));
         self.recent.extend_from_slice(&census.recent);
-        self.recent.sort_by_key(|witness| Reverse(witness.mod_revision));
+        self.recent.sort_by_key(|sampled_key| Reverse(sampled_key.mod_revision));
         self.recent.truncate(RECENT_KEYS);
         emptied
     }

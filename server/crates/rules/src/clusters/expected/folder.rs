@@ -1,9 +1,9 @@
 //! The record of one folder, and the difference between a loss and a queue that drains.
 //!
-//! The witnesses show when lasting keys disappear. Once half of them are gone, a census of the folder counts the rest.
+//! The sampled keys show when lasting keys disappear. Once half of them are gone, a census of the folder counts the rest.
 
 use super::census::ListedFolder;
-use super::data::{DataReading, KeyCount, Witness};
+use super::data::{DataReading, KeyCount, SampledKey};
 use crate::keys::share::{is_emptied, is_nearly_complete};
 use quorate_domain::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ const MIN_LOST_KEYS: usize = 3;
 pub(super) const DELETION_WINDOW_MILLIS: u64 = 10 * 60_000;
 /// Deletions with shorter pauses belong together. This is longer than the interval of comparisons in a large fleet.
 pub(super) const DELETION_PAUSE_MILLIS: u64 = 90_000;
-/// A slow script deletes other keys before the first witness. Its start is sought at one of these distances.
+/// A slow script deletes other keys before the first sampled key. Its start is sought at one of these distances.
 pub(super) const LOOK_BACK_MILLIS: [u64; 3] = [30_000, 120_000, 300_000];
 const FILLING_PAUSE_MILLIS: u64 = 24 * 3_600_000;
 const GRADUAL_FILLING_LISTINGS: u32 = 3;
@@ -22,8 +22,9 @@ pub(super) struct Folder {
     /// The number of keys without a lease at `listed_revision`.
     pub keys: u64,
     pub listed_revision: u64,
-    pub witnesses: Vec<Witness>,
-    /// The number of witnesses that the last census chose, and of the lasting ones that have gone since.
+    #[serde(rename = "witnesses")]
+    pub sampled_keys: Vec<SampledKey>,
+    /// The number of sampled keys that the last census chose, and of the lasting ones that have gone since.
     sampled: usize,
     gone: usize,
     /// Oldest first.
@@ -52,14 +53,15 @@ struct Decline {
     last_at: Timestamp,
 }
 
-/// Lasting witnesses that disappeared between two readings.
+/// Lasting sampled keys that disappeared between two readings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Deletion {
     before: KeyCount,
     /// The revision at each of [`LOOK_BACK_MILLIS`] before `noticed_at`.
     earlier: [u64; 3],
     noticed_at: Timestamp,
-    witnesses: Vec<Witness>,
+    #[serde(rename = "witnesses")]
+    sampled_keys: Vec<SampledKey>,
 }
 
 /// The censuses that have found new keys.
@@ -88,7 +90,7 @@ pub(super) struct Interval<'a> {
 /// A folder has lost four fifths of its keys.
 pub(super) struct Emptying {
     pub before: KeyCount,
-    pub witnesses: Vec<Witness>,
+    pub sampled_keys: Vec<SampledKey>,
     /// The folder has filled and drained gradually.
     pub is_queue: bool,
 }
@@ -107,24 +109,25 @@ impl Deletion {
 }
 
 impl Folder {
-    pub fn lasting_witnesses(&self, lasted: u64) -> impl Iterator<Item = &Witness> {
+    pub fn lasting_sampled_keys(&self, lasted: u64) -> impl Iterator<Item = &SampledKey> {
         let lasted = lasted.max(self.repaired_revision);
-        self.witnesses.iter().filter(move |witness| witness.create_revision <= lasted)
+        self.sampled_keys.iter().filter(move |sampled_key| sampled_key.create_revision <= lasted)
     }
 
-    fn min_lost_witnesses(&self) -> usize {
+    fn min_lost_sampled_keys(&self) -> usize {
         self.sampled.clamp(1, MIN_LOST_KEYS)
     }
 
     pub fn needs_census(&self, reading: &DataReading, lasted: u64) -> bool {
-        let remaining = self.lasting_witnesses(lasted).filter(|witness| reading.find(witness).is_some()).count();
-        let gone = self.gone + self.lasting_witnesses(lasted).count() - remaining;
-        gone >= remaining.max(self.min_lost_witnesses())
+        let remaining =
+            self.lasting_sampled_keys(lasted).filter(|sampled_key| reading.find(sampled_key).is_some()).count();
+        let gone = self.gone + self.lasting_sampled_keys(lasted).count() - remaining;
+        gone >= remaining.max(self.min_lost_sampled_keys())
     }
 
     /// Whether the folder has enough lasting keys to show that a deletion has spared it.
     pub fn is_populated(&self, lasted: u64) -> bool {
-        self.keys >= MIN_LOST_KEYS as u64 && self.lasting_witnesses(lasted).next().is_some()
+        self.keys >= MIN_LOST_KEYS as u64 && self.lasting_sampled_keys(lasted).next().is_some()
     }
 
     pub fn is_worth_keeping(&self, now: Timestamp) -> bool {
@@ -146,20 +149,20 @@ impl Folder {
         self.filling = Filling::default();
     }
 
-    /// Records the witnesses that are gone, unless `is_explained` accepts them.
-    pub fn follow_witnesses(&mut self, interval: &Interval<'_>, is_explained: impl FnMut(&Witness) -> bool) {
+    /// Records the sampled keys that are gone, unless `is_explained` accepts them.
+    pub fn follow_sampled_keys(&mut self, interval: &Interval<'_>, is_explained: impl FnMut(&SampledKey) -> bool) {
         let Interval { previous, reading, now, lasted, .. } = *interval;
-        let gone = self.lasting_witnesses(lasted).filter(|witness| reading.find(witness).is_none());
-        let (explained, witnesses): (Vec<_>, Vec<_>) = gone.cloned().partition(is_explained);
+        let gone = self.lasting_sampled_keys(lasted).filter(|sampled_key| reading.find(sampled_key).is_none());
+        let (explained, sampled_keys): (Vec<_>, Vec<_>) = gone.cloned().partition(is_explained);
         self.decline.take_if(|_| !explained.is_empty());
-        self.gone += explained.len() + witnesses.len();
-        self.witnesses = reading.remaining(&self.witnesses);
+        self.gone += explained.len() + sampled_keys.len();
+        self.sampled_keys = reading.remaining(&self.sampled_keys);
 
         self.deletions
             .retain(|deletion| explained.is_empty() && now.since(deletion.noticed_at) <= DELETION_WINDOW_MILLIS);
-        if !witnesses.is_empty() {
+        if !sampled_keys.is_empty() {
             let before = KeyCount { keys: self.keys, ..previous };
-            self.deletions.push(Deletion { before, earlier: interval.earlier, noticed_at: now, witnesses });
+            self.deletions.push(Deletion { before, earlier: interval.earlier, noticed_at: now, sampled_keys });
         }
     }
 
@@ -167,7 +170,7 @@ impl Folder {
     pub fn follow_census(
         &mut self,
         listed: &ListedFolder,
-        witnesses: Vec<Witness>,
+        sampled_keys: Vec<SampledKey>,
         interval: &Interval<'_>,
     ) -> Option<Emptying> {
         if !self.is_filling(interval.now) {
@@ -201,7 +204,7 @@ impl Folder {
             .emptying(left, interval.lasted)
             .map(|emptying| Emptying { is_queue: emptying.is_queue && !interval.is_new, ..emptying });
         (self.keys, self.listed_revision, self.listed_at) = (listed.keys, interval.reading.revision, interval.now);
-        (self.sampled, self.gone, self.witnesses) = (witnesses.len(), 0, witnesses);
+        (self.sampled, self.gone, self.sampled_keys) = (sampled_keys.len(), 0, sampled_keys);
         emptying
     }
 
@@ -234,8 +237,8 @@ impl Folder {
             |index: &usize| deletions[*index].noticed_at.since(deletions[index - 1].noticed_at) > DELETION_PAUSE_MILLIS;
         let run = &deletions[(1..=main).rfind(follows_pause).unwrap_or(0)..];
 
-        let witnesses: Vec<Witness> = run.iter().flat_map(|deletion| deletion.witnesses.clone()).collect();
-        if witnesses.len() < self.lasting_witnesses(lasted).count().max(self.min_lost_witnesses()) {
+        let sampled_keys: Vec<SampledKey> = run.iter().flat_map(|deletion| deletion.sampled_keys.clone()).collect();
+        if sampled_keys.len() < self.lasting_sampled_keys(lasted).count().max(self.min_lost_sampled_keys()) {
             return None;
         }
 
@@ -251,7 +254,7 @@ impl Folder {
         // An undo from before the growth would take the new keys for finished jobs.
         let possible_starts = before.revision + 1..=run.first()?.before.revision;
         let before = self.grown.filter(|grown| possible_starts.contains(&grown.revision)).unwrap_or(before);
-        Some(Emptying { before, witnesses, is_queue })
+        Some(Emptying { before, sampled_keys, is_queue })
     }
 }
 

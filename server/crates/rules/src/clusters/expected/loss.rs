@@ -1,13 +1,13 @@
 //! A loss of data, from when it is noticed until it is repaired or accepted.
 
-use super::data::{DataReading, KeyCount, Witness};
+use super::data::{DataReading, KeyCount, SampledKey};
 use super::folder::DELETION_WINDOW_MILLIS;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::keys::{Key, folders_of};
 use serde::{Deserialize, Serialize};
 
-const MAX_WITNESSES: usize = 32;
+const MAX_SAMPLED_KEYS: usize = 32;
 
 /// Worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,8 +32,9 @@ pub struct DataLoss {
     pub before: KeyCount,
     /// The state in which the loss was noticed.
     pub after: KeyCount,
-    /// The witnesses that were lost. Their return shows a repair.
-    pub witnesses: Vec<Witness>,
+    /// The sampled keys that were lost. Their return shows a repair.
+    #[serde(rename = "witnesses")]
+    pub sampled_keys: Vec<SampledKey>,
 }
 
 impl DataLoss {
@@ -42,9 +43,9 @@ impl DataLoss {
         folder: Key,
         before: KeyCount,
         after: KeyCount,
-        witnesses: Vec<Witness>,
+        sampled_keys: Vec<SampledKey>,
     ) -> Self {
-        Self { number: 0, kind, folder, before, after, witnesses: thin_out(witnesses) }
+        Self { number: 0, kind, folder, before, after, sampled_keys: thin_out(sampled_keys) }
     }
 
     /// The subject of the loss's finding. The folder cannot be that, because subjects are not secret.
@@ -54,7 +55,7 @@ impl DataLoss {
 
     /// Extends the loss while a script continues to delete keys, so that an undo covers all of the deletions.
     /// Returns whether the deletion of `gone` belongs to the loss.
-    pub(super) fn extend(&mut self, gone: &Witness, reading: &DataReading, now: Timestamp) -> bool {
+    pub(super) fn extend(&mut self, gone: &SampledKey, reading: &DataReading, now: Timestamp) -> bool {
         let is_continuing = self.kind == DataLossKind::Deleted
             && self.folder.is_prefix_of(gone.key.as_bytes())
             && gone.create_revision <= self.before.revision
@@ -71,24 +72,27 @@ impl DataLoss {
         let folder = Key(common.unwrap_or_default().to_vec());
         let before = KeyCount { keys: other.before.keys + self.before.keys, ..other.before };
         let after = KeyCount { keys: other.after.keys + self.after.keys, ..self.after };
-        Self::new(self.kind.max(other.kind), folder, before, after, [other.witnesses, self.witnesses].concat())
+        Self::new(self.kind.max(other.kind), folder, before, after, [other.sampled_keys, self.sampled_keys].concat())
     }
 
     /// Whether most lost keys are back. In an emptied cluster, clients create keys with the old names and new content,
     /// so a name is not enough unless the console has written the keys.
     pub(super) fn is_repaired(&self, reading: &DataReading, has_written_keys: bool) -> bool {
         let is_name_enough = self.kind == DataLossKind::Deleted || has_written_keys;
-        let is_back = |witness: &&Witness| reading.has(witness) || (is_name_enough && reading.find(witness).is_some());
+        let is_back = |sampled_key: &&SampledKey| {
+            reading.has(sampled_key) || (is_name_enough && reading.find(sampled_key).is_some())
+        };
 
-        !self.witnesses.is_empty() && self.witnesses.iter().filter(is_back).count() * 5 >= self.witnesses.len() * 4
+        !self.sampled_keys.is_empty()
+            && self.sampled_keys.iter().filter(is_back).count() * 5 >= self.sampled_keys.len() * 4
     }
 }
 
-fn thin_out(mut witnesses: Vec<Witness>) -> Vec<Witness> {
-    witnesses.sort_by(|a, b| a.key.cmp(&b.key));
-    witnesses.dedup_by(|a, b| a.key == b.key);
-    let step = witnesses.len().div_ceil(MAX_WITNESSES).max(1);
-    witnesses.into_iter().step_by(step).collect()
+fn thin_out(mut sampled_keys: Vec<SampledKey>) -> Vec<SampledKey> {
+    sampled_keys.sort_by(|a, b| a.key.cmp(&b.key));
+    sampled_keys.dedup_by(|a, b| a.key == b.key);
+    let step = sampled_keys.len().div_ceil(MAX_SAMPLED_KEYS).max(1);
+    sampled_keys.into_iter().step_by(step).collect()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

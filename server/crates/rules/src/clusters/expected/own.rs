@@ -1,6 +1,6 @@
 //! The changes that the console makes itself, which are no losses.
 
-use super::data::Witness;
+use super::data::SampledKey;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::operations::{OperationKind as Kind, OperationParams as Params, OperationState, Replaces};
@@ -63,11 +63,11 @@ impl OwnDeletion {
         Some(Self::Prefix(prefix, created))
     }
 
-    pub(super) fn covers(&self, witness: &Witness) -> bool {
+    pub(super) fn covers(&self, sampled_key: &SampledKey) -> bool {
         match self {
-            Self::Key(key) => *key == witness.key,
+            Self::Key(key) => *key == sampled_key.key,
             Self::Prefix(prefix, created) => {
-                prefix.is_prefix_of(witness.key.as_bytes()) && created.contains(&witness.create_revision)
+                prefix.is_prefix_of(sampled_key.key.as_bytes()) && created.contains(&sampled_key.create_revision)
             }
         }
     }

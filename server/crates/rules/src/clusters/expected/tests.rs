@@ -45,20 +45,21 @@ fn emptied_cluster_is_a_loss_even_if_it_overtakes_its_revision() {
 
 #[test]
 fn each_sign_of_another_history_is_enough() {
-    let witness = |create_revision, mod_revision| Witness { key: Default::default(), create_revision, mod_revision };
+    let sampled_key =
+        |create_revision, mod_revision| SampledKey { key: Default::default(), create_revision, mod_revision };
     let log = RaftLog { cluster_id: 1, term: 5, index: 50 };
     let mut census = Expected::default().census(None, Timestamp(0)).unwrap();
-    census.add(&witness(5, 10));
+    census.add(&sampled_key(5, 10));
     let first = DataReading { revision: 20, log, census: Some(census), ..DataReading::default() };
     let known = data::compare(None, &first, &mut [], Timestamp(0)).0;
-    let is_lost = |revision, log, found: &[Witness]| {
-        let found = found.iter().map(|witness| (witness.key.clone(), witness.clone())).collect();
+    let is_lost = |revision, log, found: &[SampledKey]| {
+        let found = found.iter().map(|sampled_key| (sampled_key.key.clone(), sampled_key.clone())).collect();
         let reading = DataReading { revision, log, found, ..first.clone() };
         !data::compare(known.as_ref(), &reading, &mut [], Timestamp(1)).1.is_empty()
     };
 
     let (same, new_logs) = (
-        [witness(5, 10)],
+        [sampled_key(5, 10)],
         [RaftLog { cluster_id: 2, ..log }, RaftLog { term: 4, ..log }, RaftLog { index: 49, ..log }],
     );
     assert_eq!([19, 20, 21].map(|revision| is_lost(revision, log, &same)), [true, false, false]);
@@ -66,7 +67,7 @@ fn each_sign_of_another_history_is_enough() {
     assert_eq!(new_logs.map(|log| is_lost(30, log, &[])), [true; 3]);
     assert!(!is_lost(30, log, &[]) && !is_lost(30, RaftLog { term: 6, index: 51, ..log }, &[]));
 
-    let changed = [witness(5, 9), witness(5, 20), witness(20, 21), witness(5, 21), witness(21, 21)];
+    let changed = [sampled_key(5, 9), sampled_key(5, 20), sampled_key(20, 21), sampled_key(5, 21), sampled_key(21, 21)];
     assert_eq!(changed.map(|found| is_lost(30, log, &[found])), [true, true, true, false, false]);
 }
 
@@ -209,7 +210,7 @@ fn only_a_change_of_our_own_or_acceptance_ends_a_loss_of_tolerance() {
 }
 
 #[test]
-fn older_snapshot_with_a_revision_bump_is_a_loss_even_if_it_has_all_witnesses() {
+fn older_snapshot_with_a_revision_bump_is_a_loss_even_if_it_has_all_sampled_keys() {
     let mut cluster = with_keys(3100);
     let older = cluster.clone();
     cluster.put("/new/", 0..3);
@@ -305,8 +306,8 @@ fn comparison_that_keeps_failing_is_a_finding_until_it_succeeds() {
 #[test]
 fn record_with_two_open_losses_of_release_0_7_opens() {
     let count = |keys: u64, at: i64| serde_json::json!({"keys": keys, "revision": 1, "at": at});
-    let witnesses = serde_json::json!([{"key": "/app/000001", "create_revision": 3, "mod_revision": 3}]);
-    let loss = |kind: &str, at| serde_json::json!({"kind": kind, "before": count(200, at), "after": count(0, at + 1), "witnesses": witnesses});
+    let sampled_keys = serde_json::json!([{"key": "/app/000001", "create_revision": 3, "mod_revision": 3}]);
+    let loss = |kind: &str, at| serde_json::json!({"kind": kind, "before": count(200, at), "after": count(0, at + 1), "witnesses": sampled_keys});
     let stored = serde_json::json!({
         "operations_seen": 0, "tolerance": null, "patroni": {},
         "data": {
@@ -327,11 +328,11 @@ fn record_with_two_open_losses_of_release_0_7_opens() {
 }
 
 #[test]
-fn restore_that_lacks_one_key_is_a_loss_even_if_that_is_no_witness() {
+fn restore_that_lacks_one_key_is_a_loss_even_if_that_is_not_sampled() {
     let mut cluster = with_keys(500);
     let (mut fewer, mut more) = (cluster.clone(), cluster.clone());
-    let witnesses = cluster.record.witnesses();
-    let unwatched = cluster.keys.keys().find(|key| !witnesses.contains(key)).unwrap();
+    let sampled_keys = cluster.record.sampled_keys();
+    let unwatched = cluster.keys.keys().find(|key| !sampled_keys.contains(key)).unwrap();
     fewer.keys.remove(unwatched);
     more.put("/new/", 0..1);
 

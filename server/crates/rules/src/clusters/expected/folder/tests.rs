@@ -14,8 +14,13 @@ fn interval(reading: &DataReading, previous: KeyCount, now: i64) -> Interval<'_>
 }
 
 fn deletion(before: KeyCount, noticed_at: i64) -> Deletion {
-    let witness = Witness { key: Key::default(), create_revision: 1, mod_revision: 1 };
-    Deletion { before, earlier: [before.revision; 3], noticed_at: Timestamp(noticed_at), witnesses: vec![witness] }
+    let sampled_key = SampledKey { key: Key::default(), create_revision: 1, mod_revision: 1 };
+    Deletion {
+        before,
+        earlier: [before.revision; 3],
+        noticed_at: Timestamp(noticed_at),
+        sampled_keys: vec![sampled_key],
+    }
 }
 
 /// A folder that had 100 keys at revision 10, and `keys` at the census before its last deletion.
@@ -41,7 +46,7 @@ fn longer_run_of_deletions_is_assumed_to_have_begun_earlier() {
 }
 
 #[test]
-fn census_needs_three_lost_witnesses_unless_the_folder_had_fewer() {
+fn census_needs_three_lost_sampled_keys_unless_the_folder_had_fewer() {
     let needs =
         |(sampled, gone)| Folder { sampled, gone, ..Folder::default() }.needs_census(&DataReading::default(), 0);
     assert_eq!([(8, 2), (8, 3), (1, 1), (0, 0)].map(needs), [false, true, true, false]);

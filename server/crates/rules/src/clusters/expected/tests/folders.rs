@@ -396,12 +396,12 @@ fn census_of_one_folder_keeps_the_recent_keys_of_the_others() {
     cluster.delete("/apps/billing/", 0..90);
     assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
 
-    let witnesses = cluster.record.witnesses();
-    assert!((4984..5000).all(|number| witnesses.contains(&key("/apps/auth/", number))));
+    let sampled_keys = cluster.record.sampled_keys();
+    assert!((4984..5000).all(|number| sampled_keys.contains(&key("/apps/auth/", number))));
 }
 
 #[test]
-fn own_deletion_changes_the_record_only_once_and_only_if_it_takes_a_witness() {
+fn own_deletion_changes_the_record_only_once_and_only_if_it_takes_a_sampled_key() {
     let mut cluster = applications(30);
     let changes_record = |prefix| {
         cluster.own_deletions = vec![all_under(prefix)];
@@ -412,7 +412,7 @@ fn own_deletion_changes_the_record_only_once_and_only_if_it_takes_a_witness() {
 }
 
 #[test]
-fn loss_is_repaired_when_four_fifths_of_its_witnesses_are_back() {
+fn loss_is_repaired_when_four_fifths_of_its_sampled_keys_are_back() {
     let mut cluster = with_keys(5);
     cluster.delete("/app/", 0..5);
     cluster.poll();

@@ -155,16 +155,17 @@ impl Simulation {
         Observed { view: &self.view, operations, data, error: None, own_deletions: &self.own_deletions, now: self.now }
     }
 
-    fn witness(&self, key: &Key, revision: u64) -> Option<Witness> {
+    fn sampled_key(&self, key: &Key, revision: u64) -> Option<SampledKey> {
         let next_change = self.undo.iter().find(|(at, changed, _)| *at > revision && changed == key);
         let state = next_change.map_or(self.keys.get(key).copied(), |(.., before)| *before);
-        state.map(|(create_revision, mod_revision)| Witness { key: key.clone(), create_revision, mod_revision })
+        state.map(|(create_revision, mod_revision)| SampledKey { key: key.clone(), create_revision, mod_revision })
     }
 
     fn compare(&mut self, is_census_due: bool) -> Option<DataLossKind> {
         self.wait(1);
         let (base, revision) = (self.record.compare(&self.observed(None)), self.revision);
-        let found = base.witnesses().into_iter().filter_map(|key| Some((key.clone(), self.witness(key, revision)?)));
+        let found =
+            base.sampled_keys().into_iter().filter_map(|key| Some((key.clone(), self.sampled_key(key, revision)?)));
         let mut reading = DataReading {
             revision,
             last_revision: revision,
@@ -175,14 +176,14 @@ impl Simulation {
             ..DataReading::default()
         };
         if let Some((lost, then)) = base.data.as_ref().and_then(|data| data.past_to_check(&reading)) {
-            reading.denies_past = then >= self.compacted && self.witness(&lost.key, then) != Some(lost);
+            reading.denies_past = then >= self.compacted && self.sampled_key(&lost.key, then) != Some(lost);
         }
 
         let is_census_due = is_census_due || base.data.as_ref().is_none_or(|data| data.listed <= 1000);
         if let Some(mut census) = base.census((!is_census_due).then_some(&reading), self.now) {
             for (key, &(create_revision, mod_revision)) in &self.keys {
                 if census.covers(key.as_bytes()) {
-                    census.add(&Witness { key: key.clone(), create_revision, mod_revision });
+                    census.add(&SampledKey { key: key.clone(), create_revision, mod_revision });
                     census.listed += 1;
                 }
             }
