@@ -118,7 +118,7 @@ impl Clusters {
         for (id, record) in self.store.expected_states().await? {
             let tracker = self.tracker(&id);
             tracker.record.send_replace(record);
-            tracker.schedule.lock().await.reader.postpone_census();
+            tracker.schedule.lock().await.reader.postpone_key_count();
         }
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Clusters {
         };
         let error = result.as_ref().err().map(ToString::to_string);
         let reading = result.ok().flatten();
-        let error = error.or_else(|| reading.as_ref().and(schedule.reader.census_error.clone()));
+        let error = error.or_else(|| reading.as_ref().and(schedule.reader.key_count_error.clone()));
         // An operation that has started or ended meanwhile may be only partly in the reading.
         if operations != self.store.own_operations(id, known.operations_seen).await? {
             return Ok(Vec::new());
@@ -244,7 +244,7 @@ impl Clusters {
         };
         tx.commit().await?;
 
-        // The last changes before a quiet period still need their census. And a view from before the reading could come
+        // The last changes before a quiet period still need their key count. And a view from before the reading could come
         // back, as that of an emptied cluster.
         let polled = view.leader_member().and_then(|leader| Some(leader.status.as_ref()?.revision.0));
         let is_complete = reading

@@ -62,7 +62,7 @@ fn threat(snapshot: &Snapshot, vault: &Vault) -> Option<String> {
 mod tests {
     use super::*;
     use crate::backups::good_data::tests as examples;
-    use crate::clusters::expected::KeyCount;
+    use crate::clusters::expected::KeyTotal;
     use quorate_domain::backups::continuous::RestoreWindow;
     use quorate_domain::backups::snapshots::{ContentSummary, SnapshotOrigin, latest};
     use quorate_domain::json_u64::JsonU64;
@@ -87,7 +87,7 @@ mod tests {
     }
 
     fn loss(kind: DataLossKind) -> DataLoss {
-        let count = |revision, at| KeyCount { keys: 0, revision, at: Timestamp(at) };
+        let count = |revision, at| KeyTotal { keys: 0, revision, at: Timestamp(at) };
         DataLoss {
             number: 1,
             kind,

@@ -3,19 +3,19 @@
 //! The record follows lasting growth and the console's own operations by itself. It follows a loss only when a person
 //! accepts that.
 
-mod census;
 mod data;
 mod failover;
 mod folder;
+mod key_count;
 mod loss;
 mod own;
 #[cfg(test)]
 mod tests;
 mod tolerance;
 
-pub use census::Census;
-pub use data::{DataReading, ExpectedData, KeyCount, RaftLog, SampledKey};
+pub use data::{DataReading, ExpectedData, KeyTotal, RaftLog, SampledKey};
 pub use failover::ExpectedFailover;
+pub use key_count::KeyCount;
 pub use loss::{BackupsBeforeLoss, DataLoss, DataLossKind, VolumeChange};
 pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
 pub use tolerance::{ExpectedTolerance, ExpectedVoter};
@@ -243,9 +243,9 @@ impl Expected {
         self.data.iter().flat_map(ExpectedData::sampled_keys).chain(lost).map(|sampled_key| &sampled_key.key).collect()
     }
 
-    /// The empty census of the folders that may be lost in `reading`, if any. Without a reading, it has all folders.
-    pub fn census(&self, reading: Option<&DataReading>, now: Timestamp) -> Option<Census> {
-        data::census(self.data.as_ref(), reading, &self.queues, now)
+    /// The empty key count of the folders that may be lost in `reading`, if any. Without a reading, it has all folders.
+    pub fn key_count(&self, reading: Option<&DataReading>, now: Timestamp) -> Option<KeyCount> {
+        data::key_count(self.data.as_ref(), reading, &self.queues, now)
     }
 
     /// When the record changes even if the cluster does not.

@@ -1,4 +1,4 @@
-//! Remembers the long ranges in which every key has a lease, so that a census can skip them.
+//! Remembers the long ranges in which every key has a lease, so that a key count can skip them.
 
 use quorate_domain::Timestamp;
 use quorate_domain::keys::{Key, folders_of};
@@ -15,7 +15,7 @@ struct Run {
     first: Vec<u8>,
     last: Vec<u8>,
     keys: u64,
-    /// The number of its keys that the current census has listed.
+    /// The number of its keys that the current key count has listed.
     listed: u64,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct LeasedRanges {
     since: Option<Timestamp>,
 }
 
-/// Finds the runs in a complete census, and joins them with those that it has skipped.
+/// Finds the runs in a complete key count, and joins them with those that it has skipped.
 pub(super) struct RunFinder {
     skipped: VecDeque<Run>,
     current: Option<Run>,
@@ -58,7 +58,7 @@ impl LeasedRanges {
         RunFinder { skipped, current: None, found: Vec::new() }
     }
 
-    /// Returns the number of listed keys that the next census will skip.
+    /// Returns the number of listed keys that the next key count will skip.
     pub fn update(&mut self, mut finder: RunFinder) -> u64 {
         while let Some(run) = finder.skipped.pop_front() {
             finder.extend(run);
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    /// Returns the keys that a complete census lists.
+    /// Returns the keys that a complete key count lists.
     fn list(leased: &mut LeasedRanges, keys: &BTreeMap<String, bool>) -> Vec<String> {
         let (ranges, mut finder) = (leased.ranges_to_list(&[Key::default()], &[(Vec::new(), None)]), leased.finder());
         let is_listed = |key: &[u8]| {

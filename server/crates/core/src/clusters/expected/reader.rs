@@ -5,36 +5,36 @@ use super::reading;
 use quorate_domain::Timestamp;
 use quorate_etcd::pager::KeyRange;
 use quorate_etcd::{EtcdError, MemberClient};
-use quorate_rules::clusters::expected::{Census, DataReading, Expected, Observed};
+use quorate_rules::clusters::expected::{DataReading, Expected, KeyCount, Observed};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The pause after a census, so that a member lists 200 keys per second on average.
-const CENSUS_PAUSE_PER_KEY: Duration = Duration::from_millis(5);
+/// The pause after a key count, so that a member lists 200 keys per second on average.
+const KEY_COUNT_PAUSE_PER_KEY: Duration = Duration::from_millis(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// This many keys are listed in each comparison.
 const FEW_KEYS: u64 = 1000;
 
 #[derive(Default)]
 pub(super) struct DataReader {
-    census_at: Option<Instant>,
-    /// The revision at which the last complete census began.
-    census_revision: Option<u64>,
-    /// Why the last complete census has failed. The sampled keys alone would never show a new folder.
-    pub census_error: Option<String>,
+    key_count_at: Option<Instant>,
+    /// The revision at which the last complete key count began.
+    key_count_revision: Option<u64>,
+    /// Why the last complete key count has failed. The sampled keys alone would never show a new folder.
+    pub key_count_error: Option<String>,
     readable: Option<Vec<KeyRange>>,
     leased: LeasedRanges,
 }
 
 #[quorate_macros::boxed_futures]
 impl DataReader {
-    pub fn postpone_census(&mut self) {
-        self.census_at = Some(Instant::now());
+    pub fn postpone_key_count(&mut self) {
+        self.key_count_at = Some(Instant::now());
     }
 
-    /// Whether a complete census has seen the keys of `reading`.
+    /// Whether a complete key count has seen the keys of `reading`.
     pub fn has_listed(&self, reading: &DataReading) -> bool {
-        self.census_revision == Some(reading.revision)
+        self.key_count_revision == Some(reading.revision)
     }
 
     /// Whether the console's etcd user may read no key at all.
@@ -51,15 +51,16 @@ impl DataReader {
         is_routine: bool,
     ) -> Result<Option<DataReading>, EtcdError> {
         let listed = known.data.as_ref().map_or(0, |data| data.listed);
-        let pause = CENSUS_PAUSE_PER_KEY * u32::try_from(listed).unwrap_or(u32::MAX);
-        let pause = if self.census_error.is_some() { pause.min(RETRY_PAUSE) } else { pause };
-        let is_census_due = listed <= FEW_KEYS || (is_routine && self.census_at.is_none_or(|at| at.elapsed() >= pause));
+        let pause = KEY_COUNT_PAUSE_PER_KEY * u32::try_from(listed).unwrap_or(u32::MAX);
+        let pause = if self.key_count_error.is_some() { pause.min(RETRY_PAUSE) } else { pause };
+        let is_key_count_due =
+            listed <= FEW_KEYS || (is_routine && self.key_count_at.is_none_or(|at| at.elapsed() >= pause));
 
         // The reading must suit the record as it is after the console's own changes.
         let (base, knew_permissions) = (known.compare(&observed), self.readable.is_some());
         let mut last = None;
         for client in &voters {
-            let reading = match self.read_member(client, &base, is_census_due, observed.now).await {
+            let reading = match self.read_member(client, &base, is_key_count_due, observed.now).await {
                 Ok(Some(reading)) => reading,
                 Ok(None) => return Ok(None),
                 Err(error) => {
@@ -85,7 +86,7 @@ impl DataReader {
         &mut self,
         client: &MemberClient,
         expected: &Expected,
-        is_census_due: bool,
+        is_key_count_due: bool,
         now: Timestamp,
     ) -> Result<Option<DataReading>, EtcdError> {
         if self.readable.as_ref().is_none_or(Vec::is_empty) {
@@ -93,12 +94,13 @@ impl DataReader {
         }
         let Some(readable @ [_, ..]) = self.readable.as_deref() else { return Ok(None) };
 
-        let result = reading::read(client, expected, readable, &mut self.leased, is_census_due, now).await;
-        let listed = result.as_ref().ok().filter(|reading| reading.census.as_ref().is_some_and(Census::is_complete));
-        if is_census_due || listed.is_some() {
-            self.census_revision = listed.map(|reading| reading.revision);
-            self.census_error = result.as_ref().err().map(ToString::to_string);
-            self.postpone_census();
+        let result = reading::read(client, expected, readable, &mut self.leased, is_key_count_due, now).await;
+        let listed =
+            result.as_ref().ok().filter(|reading| reading.key_count.as_ref().is_some_and(KeyCount::is_complete));
+        if is_key_count_due || listed.is_some() {
+            self.key_count_revision = listed.map(|reading| reading.revision);
+            self.key_count_error = result.as_ref().err().map(ToString::to_string);
+            self.postpone_key_count();
         }
         result.map(Some)
     }

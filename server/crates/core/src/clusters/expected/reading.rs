@@ -8,7 +8,7 @@ use quorate_domain::keys::Key;
 use quorate_etcd::pager::{KeyRange, PageSize, RangePager};
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd};
 use quorate_keys::VisibleKeys;
-use quorate_rules::clusters::expected::{Census, DataReading, Expected, RaftLog, SampledKey};
+use quorate_rules::clusters::expected::{DataReading, Expected, KeyCount, RaftLog, SampledKey};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) async fn read(
     expected: &Expected,
     readable: &[KeyRange],
     leased: &mut LeasedRanges,
-    is_census_due: bool,
+    is_key_count_due: bool,
     now: Timestamp,
 ) -> Result<DataReading, EtcdError> {
     // This read is linearizable, so the member has caught up when it returns.
@@ -52,9 +52,9 @@ pub(super) async fn read(
     let is_new_history = expected.data.as_ref().is_none_or(|data| data.is_replaced_in(&reading));
     leased.forget_if_outdated(is_new_history, now);
     let mut patroni = expected.patroni_prefixes();
-    if let Some(census) = expected.census((is_new_history || !is_census_due).then_some(&reading), now) {
-        reading.census = Some(member.list(census, readable, leased, &mut patroni).await?);
-        // Otherwise a deletion during the census would replace the sampled keys without a trace.
+    if let Some(key_count) = expected.key_count((is_new_history || !is_key_count_due).then_some(&reading), now) {
+        reading.key_count = Some(member.list(key_count, readable, leased, &mut patroni).await?);
+        // Otherwise a deletion during the key count would replace the sampled keys without a trace.
         member.look_up_sampled_keys(expected, &mut reading).await?;
     }
 
@@ -78,7 +78,7 @@ struct Member<'a> {
     version: Option<Version>,
     /// The size of the database.
     bytes: u64,
-    /// The number of keys that the last complete census listed.
+    /// The number of keys that the last complete key count listed.
     known_keys: u64,
 }
 
@@ -117,13 +117,13 @@ impl Member<'_> {
     /// Also adds the prefixes that may be Patroni clusters to `patroni`.
     async fn list(
         &self,
-        mut census: Census,
+        mut key_count: KeyCount,
         readable: &[KeyRange],
         leased: &mut LeasedRanges,
         patroni: &mut BTreeSet<String>,
-    ) -> Result<Census, EtcdError> {
+    ) -> Result<KeyCount, EtcdError> {
         let size = PageSize { bytes: 1 << 20, max_growth: 8, max_keys: MAX_PAGE_KEYS as usize };
-        let mut pager = RangePager::new(leased.ranges_to_list(census.prefixes(), readable).into(), size);
+        let mut pager = RangePager::new(leased.ranges_to_list(key_count.prefixes(), readable).into(), size);
         // The database has at least this many keys, which bounds the average size of a value.
         let mut keys = self.known_keys + leased.keys();
         let (mut finder, mut repeated) = (leased.finder(), 0);
@@ -144,7 +144,7 @@ impl Member<'_> {
             }
             keys = keys.max(page.count);
             pager.advance(&page);
-            census.listed += page.pairs.len() as u64;
+            key_count.listed += page.pairs.len() as u64;
 
             for pair in page.pairs {
                 let prefix = quorate_etcd::patroni_prefix(&pair.key).filter(|_| patroni.len() < MAX_PATRONI_CLUSTERS);
@@ -152,15 +152,15 @@ impl Member<'_> {
 
                 finder.add(&pair.key, pair.lease != 0);
                 if pair.lease == 0 {
-                    census.add(&sampled_key(pair));
+                    key_count.add(&sampled_key(pair));
                 }
             }
         }
 
-        if census.is_complete() {
-            census.listed -= leased.update(finder);
+        if key_count.is_complete() {
+            key_count.listed -= leased.update(finder);
         }
-        Ok(census)
+        Ok(key_count)
     }
 
     async fn patroni_clusters(&self, prefixes: &BTreeSet<String>) -> Result<Vec<PatroniCluster>, EtcdError> {

@@ -83,7 +83,7 @@ async fn job_queues(fixture: &Fixture, second: u32) {
 
 async fn assert_quiet_and_then_reported(load: impl AsyncFn(&Fixture, u32)) {
     let fixture = Fixture::with_system_clock(1, |_| {}).await;
-    // A job that exists at the first census would count as a lasting key.
+    // A job that exists at the first key count would count as a lasting key.
     until(SETTLE_TIMEOUT, "the first census has ended", async || {
         fixture.store.expected_states().await.unwrap().iter().any(|(_, record)| record.data.is_some())
     })

@@ -4,7 +4,7 @@ use super::tests::timeline;
 use super::*;
 use crate::backups::restore_history::PastRestore;
 use crate::backups::snapshots::recovery_options;
-use crate::clusters::expected::KeyCount;
+use crate::clusters::expected::KeyTotal;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use quorate_domain::backups::snapshots::{RecoverySource, Survivor};
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn apply(&mut self, event: &Event) {
-        let before = KeyCount { keys: 0, revision: revision_of(&self.data), at: self.now() };
+        let before = KeyTotal { keys: 0, revision: revision_of(&self.data), at: self.now() };
         self.step += 1;
         let mut is_new_history = false;
         match event {
@@ -123,7 +123,7 @@ impl World {
             Event::Snapshot => self.snapshot(SnapshotOrigin::Manual),
             Event::Record(on) => (is_new_history, self.is_recording) = (!self.is_recording, *on),
             Event::Lose if self.lost.is_none() => {
-                let (kind, after) = (DataLossKind::Replaced, KeyCount { keys: 0, revision: 1, at: self.now() });
+                let (kind, after) = (DataLossKind::Replaced, KeyTotal { keys: 0, revision: 1, at: self.now() });
                 self.catalog.losses.push(DataLoss { before, after, ..tests::loss(kind, (0, 0), (0, 0)) });
                 (self.lost, is_new_history) = (Some(std::mem::take(&mut self.data)), true);
             }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::backups::continuous::TimelineEnd;
 use crate::backups::restore_history::PastRestore;
-use crate::clusters::expected::KeyCount;
+use crate::clusters::expected::KeyTotal;
 use quorate_domain::{OperationId, SnapshotId, fixtures};
 
 const MINUTE: i64 = 60_000;
@@ -38,7 +38,7 @@ fn window(n: u8, from: (i64, u64), to: (i64, u64)) -> RestoreWindow {
 }
 
 pub(crate) fn loss(kind: DataLossKind, before: (i64, u64), after: (i64, u64)) -> DataLoss {
-    let count = |(minute, revision): (i64, u64)| KeyCount { keys: 0, revision, at: Timestamp(minute * MINUTE) };
+    let count = |(minute, revision): (i64, u64)| KeyTotal { keys: 0, revision, at: Timestamp(minute * MINUTE) };
     DataLoss {
         number: 1,
         kind,

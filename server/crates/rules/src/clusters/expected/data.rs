@@ -3,8 +3,8 @@
 //! An emptied cluster keeps its ID and can overtake its old revision. The sampled keys show that too, because in an
 //! unbroken history, a key never changes at a revision that has already passed.
 
-use super::census::{Census, ListedFolder, MAX_FOLDERS, RECENT_KEYS};
 use super::folder::{DELETION_PAUSE_MILLIS, Emptying, Folder, Interval, LOOK_BACK_MILLIS};
+use super::key_count::{KeyCount, ListedFolder, MAX_FOLDERS, RECENT_KEYS};
 use super::loss::{DataLoss, DataLossKind};
 use super::own::OwnDeletion;
 use quorate_domain::Timestamp;
@@ -40,19 +40,19 @@ pub struct DataReading {
     pub revision: u64,
     pub last_revision: u64,
     pub log: RaftLog,
-    /// The record's sampled keys that exist. They were looked up after the census.
+    /// The record's sampled keys that exist. They were looked up after the key count.
     pub found: BTreeMap<Key, SampledKey>,
     /// The sampled key of [`ExpectedData::past_to_check`] did not exist then. False if that revision is compacted.
     pub denies_past: bool,
     /// The console's etcd user cannot read all keys.
     pub is_partial: bool,
-    pub census: Option<Census>,
+    pub key_count: Option<KeyCount>,
     pub patroni: Vec<PatroniCluster>,
 }
 
-/// The number of keys without a lease at the last census, and the reading that last confirmed them.
+/// The number of keys without a lease at the last key count, and the reading that last confirmed them.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct KeyCount {
+pub struct KeyTotal {
     pub keys: u64,
     pub revision: u64,
     pub at: Timestamp,
@@ -60,12 +60,12 @@ pub struct KeyCount {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ExpectedData {
-    pub count: KeyCount,
+    pub count: KeyTotal,
     log: RaftLog,
     /// The most recently changed keys. A loss of recent writes touches few others.
     #[serde(rename = "witnesses")]
     recent: Vec<SampledKey>,
-    /// The number of keys that the last complete census listed.
+    /// The number of keys that the last complete key count listed.
     pub listed: u64,
     #[serde(default)]
     pub(super) folders: BTreeMap<Key, Folder>,
@@ -83,7 +83,7 @@ pub struct ExpectedData {
     /// What the console has deleted since the last reading.
     #[serde(default)]
     own_deletions: Vec<OwnDeletion>,
-    /// The queues have changed since the last complete census.
+    /// The queues have changed since the last complete key count.
     #[serde(default)]
     is_outdated: bool,
 }
@@ -102,45 +102,45 @@ impl DataReading {
         sampled_keys.iter().filter_map(|sampled_key| self.find(sampled_key)).cloned().collect()
     }
 
-    fn complete_census(&self) -> Option<&Census> {
-        self.census.as_ref().filter(|census| census.is_complete())
+    fn complete_key_count(&self) -> Option<&KeyCount> {
+        self.key_count.as_ref().filter(|key_count| key_count.is_complete())
     }
 
     fn total(&self) -> Option<u64> {
-        self.complete_census().map(|census| census.folders.get(b"".as_slice()).map_or(0, |all| all.keys))
+        self.complete_key_count().map(|key_count| key_count.folders.get(b"".as_slice()).map_or(0, |all| all.keys))
     }
 }
 
-/// The census that `reading` needs, if any. It lists only the folders that may be lost, unless a complete one is due.
-pub(super) fn census(
+/// The key count that `reading` needs, if any. It lists only the folders that may be lost, unless a complete one is due.
+pub(super) fn key_count(
     known: Option<&ExpectedData>,
     reading: Option<&DataReading>,
     queues: &BTreeSet<Key>,
     now: Timestamp,
-) -> Option<Census> {
+) -> Option<KeyCount> {
     let queues = queues.iter().cloned().collect();
-    let mut census = Census { prefixes: vec![Key::default()], queues, ..Census::default() };
+    let mut key_count = KeyCount { prefixes: vec![Key::default()], queues, ..KeyCount::default() };
     let is_continued = |known: &&ExpectedData| reading.is_none_or(|reading| !known.is_replaced_in(reading));
     let Some(known) = known.filter(|known| known.started_at.is_some()).filter(is_continued) else {
-        return Some(census);
+        return Some(key_count);
     };
 
-    census.lasted = known.lasted_at(now);
+    key_count.lasted = known.lasted_at(now);
     if let Some(reading) = reading.filter(|reading| !known.is_outdated && !known.has_new_log(reading)) {
-        census.prefixes.clear();
+        key_count.prefixes.clear();
         for (name, folder) in &known.folders {
-            if !census.covers(name.as_bytes()) && folder.needs_census(reading, known.lasted) {
-                census.prefixes.push(name.clone());
+            if !key_count.covers(name.as_bytes()) && folder.needs_key_count(reading, known.lasted) {
+                key_count.prefixes.push(name.clone());
             }
         }
     }
     for (name, folder) in &known.folders {
-        if census.covers(name.as_bytes()) {
+        if key_count.covers(name.as_bytes()) {
             let listed = ListedFolder { previous_listing: Some(folder.listed_revision), ..ListedFolder::default() };
-            census.folders.insert(name.0.clone(), listed);
+            key_count.folders.insert(name.0.clone(), listed);
         }
     }
-    (!census.prefixes.is_empty()).then_some(census)
+    (!key_count.prefixes.is_empty()).then_some(key_count)
 }
 
 /// Returns the next record, and the losses since `known`. A deletion that continues extends its loss in `open`.
@@ -165,7 +165,7 @@ pub(super) fn compare(
     first.follow(reading, &mut [], now);
     first.folders.values_mut().for_each(Folder::forget_filling);
 
-    let after = KeyCount { keys, revision: reading.last_revision, at: now };
+    let after = KeyTotal { keys, revision: reading.last_revision, at: now };
     let loss = replaced.map(|known| {
         // Fresh keys may be jobs, which no restore brings back.
         let (lasting, fresh): (Vec<_>, Vec<_>) = known
@@ -181,7 +181,7 @@ pub(super) fn compare(
 impl ExpectedData {
     fn new(reading: &DataReading, now: Timestamp) -> Self {
         Self {
-            count: KeyCount { keys: 0, revision: reading.revision, at: now },
+            count: KeyTotal { keys: 0, revision: reading.revision, at: now },
             log: reading.log,
             recent: Vec::new(),
             listed: 0,
@@ -284,7 +284,7 @@ impl ExpectedData {
                 && now.since(started_at) <= DELETION_PAUSE_MILLIS
                 && reading.total() != Some(0),
         };
-        let after = |keys| KeyCount { keys, revision: reading.last_revision, at: now };
+        let after = |keys| KeyTotal { keys, revision: reading.last_revision, at: now };
 
         let own = std::mem::take(&mut self.own_deletions);
         for folder in self.folders.values_mut() {
@@ -295,7 +295,8 @@ impl ExpectedData {
         }
         self.recent = reading.remaining(&self.recent);
 
-        let emptied = reading.census.as_ref().map(|census| self.follow_census(census, &interval)).unwrap_or_default();
+        let emptied =
+            reading.key_count.as_ref().map(|key_count| self.follow_key_count(key_count, &interval)).unwrap_or_default();
         let keys_in = |name: &Key| self.folders.get(name).map_or(0, |folder| folder.keys);
         for loss in open.iter_mut().filter(|loss| loss.kind == DataLossKind::Deleted) {
             loss.after.keys = loss.after.keys.min(keys_in(&loss.folder));
@@ -306,7 +307,7 @@ impl ExpectedData {
             },
         );
         let losses: Vec<DataLoss> = losses.collect();
-        self.count = KeyCount { keys: keys_in(&Key::default()), revision: reading.revision, at: now };
+        self.count = KeyTotal { keys: keys_in(&Key::default()), revision: reading.revision, at: now };
         self.log = reading.log;
 
         let are_nested = |a: &Key, b: &Key| a.is_prefix_of(b.as_bytes()) || b.is_prefix_of(a.as_bytes());
@@ -320,29 +321,30 @@ impl ExpectedData {
         losses
     }
 
-    fn follow_census(&mut self, census: &Census, interval: &Interval<'_>) -> BTreeMap<Key, Emptying> {
-        let (mut emptied, total_before) = (BTreeMap::new(), self.counts_of(&census.prefixes));
-        if census.is_complete() {
-            (self.listed, self.is_outdated) = (census.listed, false);
-            self.kubernetes_prefixes.clone_from(&census.kubernetes_prefixes);
+    fn follow_key_count(&mut self, key_count: &KeyCount, interval: &Interval<'_>) -> BTreeMap<Key, Emptying> {
+        let (mut emptied, total_before) = (BTreeMap::new(), self.counts_of(&key_count.prefixes));
+        if key_count.is_complete() {
+            (self.listed, self.is_outdated) = (key_count.listed, false);
+            self.kubernetes_prefixes.clone_from(&key_count.kubernetes_prefixes);
         }
-        for (name, listed) in &census.folders {
-            let sampled_keys = census.sampled_keys_of(listed, &self.kubernetes_prefixes);
+        for (name, listed) in &key_count.folders {
+            let sampled_keys = key_count.sampled_keys_of(listed, &self.kubernetes_prefixes);
             let emptying =
-                self.folders.entry(Key(name.clone())).or_default().follow_census(listed, sampled_keys, interval);
+                self.folders.entry(Key(name.clone())).or_default().follow_key_count(listed, sampled_keys, interval);
             emptied.extend(emptying.map(|emptying| (Key(name.clone()), emptying)));
         }
 
         // The wider folders were not listed, but they contain what was.
-        for ((prefix, before), after) in census.prefixes.iter().zip(total_before).zip(self.counts_of(&census.prefixes))
+        for ((prefix, before), after) in
+            key_count.prefixes.iter().zip(total_before).zip(self.counts_of(&key_count.prefixes))
         {
             for (_, wider) in self.folders.iter_mut().filter(|(name, _)| contains_folder(name, prefix)) {
                 wider.keys = (wider.keys + after).saturating_sub(before);
             }
         }
 
-        self.recent.retain(|sampled_key| !census.covers(sampled_key.key.as_bytes()));
-        self.recent.extend_from_slice(&census.recent);
+        self.recent.retain(|sampled_key| !key_count.covers(sampled_key.key.as_bytes()));
+        self.recent.extend_from_slice(&key_count.recent);
         self.recent.sort_by_key(|sampled_key| Reverse(sampled_key.mod_revision));
         self.recent.truncate(RECENT_KEYS);
         emptied

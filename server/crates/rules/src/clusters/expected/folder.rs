@@ -1,9 +1,9 @@
 //! The record of one folder, and the difference between a loss and a queue that drains.
 //!
-//! The sampled keys show when lasting keys disappear. Once half of them are gone, a census of the folder counts the rest.
+//! The sampled keys show when lasting keys disappear. Once half of them are gone, a key count of the folder counts the rest.
 
-use super::census::ListedFolder;
-use super::data::{DataReading, KeyCount, SampledKey};
+use super::data::{DataReading, KeyTotal, SampledKey};
+use super::key_count::ListedFolder;
 use crate::keys::share::{is_emptied, is_nearly_complete};
 use quorate_domain::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub(super) struct Folder {
     pub listed_revision: u64,
     #[serde(rename = "witnesses")]
     pub sampled_keys: Vec<SampledKey>,
-    /// The number of sampled keys that the last census chose, and of the lasting ones that have gone since.
+    /// The number of sampled keys that the last key count chose, and of the lasting ones that have gone since.
     sampled: usize,
     gone: usize,
     /// Oldest first.
@@ -37,26 +37,26 @@ pub(super) struct Folder {
     listed_at: Timestamp,
     #[serde(default)]
     decline: Option<Decline>,
-    /// The last census that found new keys while no deletion was under way.
+    /// The last key count that found new keys while no deletion was under way.
     #[serde(default)]
-    grown: Option<KeyCount>,
+    grown: Option<KeyTotal>,
     /// The number of keys that have gone while as many new ones arrived.
     #[serde(default)]
     turnover: u64,
 }
 
-/// The censuses that have each found fewer keys, without a pause. They date a deletion that is too slow for
+/// The key counts that have each found fewer keys, without a pause. They date a deletion that is too slow for
 /// [`LOOK_BACK_MILLIS`].
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 struct Decline {
-    before: KeyCount,
+    before: KeyTotal,
     last_at: Timestamp,
 }
 
 /// Lasting sampled keys that disappeared between two readings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Deletion {
-    before: KeyCount,
+    before: KeyTotal,
     /// The revision at each of [`LOOK_BACK_MILLIS`] before `noticed_at`.
     earlier: [u64; 3],
     noticed_at: Timestamp,
@@ -64,7 +64,7 @@ struct Deletion {
     sampled_keys: Vec<SampledKey>,
 }
 
-/// The censuses that have found new keys.
+/// The key counts that have found new keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Filling {
     listings: u32,
@@ -74,22 +74,22 @@ struct Filling {
 
 /// The two readings that a comparison is between.
 pub(super) struct Interval<'a> {
-    pub previous: KeyCount,
+    pub previous: KeyTotal,
     /// The revision at each of [`LOOK_BACK_MILLIS`] before `now`.
     pub earlier: [u64; 3],
     pub reading: &'a DataReading,
     pub now: Timestamp,
     /// Keys that were created up to this revision had lasted at `previous`.
     pub lasted: u64,
-    /// The record is so new that it takes all keys of its first census for lasting ones.
+    /// The record is so new that it takes all keys of its first key count for lasting ones.
     pub is_new: bool,
-    /// This is the first routine comparison after the first census, and the cluster still has keys.
+    /// This is the first routine comparison after the first key count, and the cluster still has keys.
     pub is_first: bool,
 }
 
 /// A folder has lost four fifths of its keys.
 pub(super) struct Emptying {
-    pub before: KeyCount,
+    pub before: KeyTotal,
     pub sampled_keys: Vec<SampledKey>,
     /// The folder has filled and drained gradually.
     pub is_queue: bool,
@@ -97,14 +97,14 @@ pub(super) struct Emptying {
 
 impl Deletion {
     /// The last state that surely precedes a run of deletions which began with this one and has lasted until `end`.
-    fn start(&self, end: Timestamp) -> KeyCount {
+    fn start(&self, end: Timestamp) -> KeyTotal {
         let duration = end.since(self.noticed_at);
         let index = LOOK_BACK_MILLIS.partition_point(|millis| *millis < 2 * duration).min(LOOK_BACK_MILLIS.len() - 1);
         if duration == 0 || self.earlier[index] >= self.before.revision {
             return self.before;
         }
         let at = self.noticed_at.plus_millis(-LOOK_BACK_MILLIS[index].cast_signed());
-        KeyCount { revision: self.earlier[index], at, ..self.before }
+        KeyTotal { revision: self.earlier[index], at, ..self.before }
     }
 }
 
@@ -118,7 +118,7 @@ impl Folder {
         self.sampled.clamp(1, MIN_LOST_KEYS)
     }
 
-    pub fn needs_census(&self, reading: &DataReading, lasted: u64) -> bool {
+    pub fn needs_key_count(&self, reading: &DataReading, lasted: u64) -> bool {
         let remaining =
             self.lasting_sampled_keys(lasted).filter(|sampled_key| reading.find(sampled_key).is_some()).count();
         let gone = self.gone + self.lasting_sampled_keys(lasted).count() - remaining;
@@ -144,7 +144,7 @@ impl Folder {
         self.decline = None;
     }
 
-    /// The keys of a first census have not arrived while the console watched.
+    /// The keys of a first key count have not arrived while the console watched.
     pub fn forget_filling(&mut self) {
         self.filling = Filling::default();
     }
@@ -161,13 +161,13 @@ impl Folder {
         self.deletions
             .retain(|deletion| explained.is_empty() && now.since(deletion.noticed_at) <= DELETION_WINDOW_MILLIS);
         if !sampled_keys.is_empty() {
-            let before = KeyCount { keys: self.keys, ..previous };
+            let before = KeyTotal { keys: self.keys, ..previous };
             self.deletions.push(Deletion { before, earlier: interval.earlier, noticed_at: now, sampled_keys });
         }
     }
 
-    /// Takes over the result of a census, and judges the recent deletions by it.
-    pub fn follow_census(
+    /// Takes over the result of a key count, and judges the recent deletions by it.
+    pub fn follow_key_count(
         &mut self,
         listed: &ListedFolder,
         sampled_keys: Vec<SampledKey>,
@@ -184,7 +184,7 @@ impl Folder {
         let left = listed.keys - listed.added;
         self.turnover += listed.added.min(self.keys.saturating_sub(left));
 
-        // The first census can have caught jobs in flight. Their queue refills while it drains, or takes more writes
+        // The first key count can have caught jobs in flight. Their queue refills while it drains, or takes more writes
         // than a deletion. Growth alone shows no queue.
         let writes = interval.reading.revision.saturating_sub(interval.previous.revision);
         let is_busy = 2 * self.turnover >= self.highest_count() || (interval.is_first && writes > self.keys);
@@ -195,11 +195,11 @@ impl Folder {
         let is_declining =
             self.decline.is_some_and(|decline| interval.now.since(decline.last_at) <= DELETION_PAUSE_MILLIS);
         if listed.added > 0 && left >= self.keys && !is_declining {
-            self.grown = Some(KeyCount { keys: listed.keys, revision: interval.reading.revision, at: interval.now });
+            self.grown = Some(KeyTotal { keys: listed.keys, revision: interval.reading.revision, at: interval.now });
         }
 
         self.follow_decline(listed.keys, interval);
-        // In a new record, only the keys of the first census count, and these have not arrived gradually.
+        // In a new record, only the keys of the first key count count, and these have not arrived gradually.
         let emptying = self
             .emptying(left, interval.lasted)
             .map(|emptying| Emptying { is_queue: emptying.is_queue && !interval.is_new, ..emptying });
@@ -214,7 +214,7 @@ impl Folder {
         self.decline.take_if(|decline| at.since(decline.last_at) > DELETION_PAUSE_MILLIS || keys > self.keys);
 
         if keys < self.keys && at != Timestamp::default() {
-            let listing = KeyCount { keys: self.keys, revision: self.listed_revision, at };
+            let listing = KeyTotal { keys: self.keys, revision: self.listed_revision, at };
             let before = self.decline.map_or(listing, |decline| decline.before);
             self.decline = Some(Decline { before, last_at: now });
         }
@@ -224,7 +224,7 @@ impl Folder {
         self.deletions.iter().map(|deletion| deletion.before.keys).max().unwrap_or(0)
     }
 
-    /// `left` is the number of keys that remain of the previous census.
+    /// `left` is the number of keys that remain of the previous key count.
     fn emptying(&self, left: u64, lasted: u64) -> Option<Emptying> {
         let (deletions, highest) = (&self.deletions, self.highest_count());
         if highest < MIN_LOST_KEYS as u64 || !is_emptied(highest, left) {
@@ -248,7 +248,7 @@ impl Folder {
         let has_filled = self.filling.listings >= GRADUAL_FILLING_LISTINGS && 2 * self.filling.keys >= before.keys;
         let is_queue = has_filled && !is_sudden;
 
-        let is_earlier = |start: &KeyCount| !is_sudden && start.revision < before.revision && start.keys > before.keys;
+        let is_earlier = |start: &KeyTotal| !is_sudden && start.revision < before.revision && start.keys > before.keys;
         let before = self.decline.map(|decline| decline.before).filter(is_earlier).unwrap_or(before);
 
         // An undo from before the growth would take the new keys for finished jobs.

@@ -1,6 +1,6 @@
 //! A loss of data, from when it is noticed until it is repaired or accepted.
 
-use super::data::{DataReading, KeyCount, SampledKey};
+use super::data::{DataReading, KeyTotal, SampledKey};
 use super::folder::DELETION_WINDOW_MILLIS;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::Snapshot;
@@ -29,9 +29,9 @@ pub struct DataLoss {
     #[serde(default)]
     pub folder: Key,
     /// The last state that is known to have had the data.
-    pub before: KeyCount,
+    pub before: KeyTotal,
     /// The state in which the loss was noticed.
-    pub after: KeyCount,
+    pub after: KeyTotal,
     /// The sampled keys that were lost. Their return shows a repair.
     #[serde(rename = "witnesses")]
     pub sampled_keys: Vec<SampledKey>,
@@ -41,8 +41,8 @@ impl DataLoss {
     pub(super) fn new(
         kind: DataLossKind,
         folder: Key,
-        before: KeyCount,
-        after: KeyCount,
+        before: KeyTotal,
+        after: KeyTotal,
         sampled_keys: Vec<SampledKey>,
     ) -> Self {
         Self { number: 0, kind, folder, before, after, sampled_keys: thin_out(sampled_keys) }
@@ -70,8 +70,8 @@ impl DataLoss {
     pub(super) fn including(self, other: Self) -> Self {
         let common = folders_of(self.folder.as_bytes()).filter(|folder| other.folder.0.starts_with(folder)).last();
         let folder = Key(common.unwrap_or_default().to_vec());
-        let before = KeyCount { keys: other.before.keys + self.before.keys, ..other.before };
-        let after = KeyCount { keys: other.after.keys + self.after.keys, ..self.after };
+        let before = KeyTotal { keys: other.before.keys + self.before.keys, ..other.before };
+        let after = KeyTotal { keys: other.after.keys + self.after.keys, ..self.after };
         Self::new(self.kind.max(other.kind), folder, before, after, [other.sampled_keys, self.sampled_keys].concat())
     }
 

@@ -48,9 +48,9 @@ fn each_sign_of_another_history_is_enough() {
     let sampled_key =
         |create_revision, mod_revision| SampledKey { key: Default::default(), create_revision, mod_revision };
     let log = RaftLog { cluster_id: 1, term: 5, index: 50 };
-    let mut census = Expected::default().census(None, Timestamp(0)).unwrap();
-    census.add(&sampled_key(5, 10));
-    let first = DataReading { revision: 20, log, census: Some(census), ..DataReading::default() };
+    let mut key_count = Expected::default().key_count(None, Timestamp(0)).unwrap();
+    key_count.add(&sampled_key(5, 10));
+    let first = DataReading { revision: 20, log, key_count: Some(key_count), ..DataReading::default() };
     let known = data::compare(None, &first, &mut [], Timestamp(0)).0;
     let is_lost = |revision, log, found: &[SampledKey]| {
         let found = found.iter().map(|sampled_key| (sampled_key.key.clone(), sampled_key.clone())).collect();
@@ -214,7 +214,7 @@ fn older_snapshot_with_a_revision_bump_is_a_loss_even_if_it_has_all_sampled_keys
     let mut cluster = with_keys(3100);
     let older = cluster.clone();
     cluster.put("/new/", 0..3);
-    cluster.poll_with_census();
+    cluster.poll_with_key_count();
 
     cluster.restore(&cluster.clone());
     assert_eq!(cluster.poll(), None, "a current snapshot loses nothing");
@@ -250,7 +250,7 @@ fn older_snapshot_is_a_loss_even_if_it_lacks_only_the_last_update() {
     let mut cluster = with_keys(3000);
     let older = cluster.clone();
     cluster.put("/app/", 1234..1235);
-    cluster.poll_with_census();
+    cluster.poll_with_key_count();
 
     cluster.restore(&older);
     assert_eq!(cluster.poll(), Some(DataLossKind::Replaced));

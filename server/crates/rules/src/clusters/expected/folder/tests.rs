@@ -5,15 +5,15 @@ use quorate_domain::keys::Key;
 
 const DAY: i64 = 24 * 3_600_000;
 
-fn count(keys: u64, revision: u64, at: i64) -> KeyCount {
-    KeyCount { keys, revision, at: Timestamp(at) }
+fn count(keys: u64, revision: u64, at: i64) -> KeyTotal {
+    KeyTotal { keys, revision, at: Timestamp(at) }
 }
 
-fn interval(reading: &DataReading, previous: KeyCount, now: i64) -> Interval<'_> {
+fn interval(reading: &DataReading, previous: KeyTotal, now: i64) -> Interval<'_> {
     Interval { previous, earlier: [0; 3], reading, now: Timestamp(now), lasted: 0, is_new: false, is_first: false }
 }
 
-fn deletion(before: KeyCount, noticed_at: i64) -> Deletion {
+fn deletion(before: KeyTotal, noticed_at: i64) -> Deletion {
     let sampled_key = SampledKey { key: Key::default(), create_revision: 1, mod_revision: 1 };
     Deletion {
         before,
@@ -23,7 +23,7 @@ fn deletion(before: KeyCount, noticed_at: i64) -> Deletion {
     }
 }
 
-/// A folder that had 100 keys at revision 10, and `keys` at the census before its last deletion.
+/// A folder that had 100 keys at revision 10, and `keys` at the key count before its last deletion.
 fn draining(keys: u64) -> Folder {
     Folder { keys, listed_revision: 10, deletions: vec![deletion(count(100, 10, 0), 0)], ..Folder::default() }
 }
@@ -46,9 +46,9 @@ fn longer_run_of_deletions_is_assumed_to_have_begun_earlier() {
 }
 
 #[test]
-fn census_needs_three_lost_sampled_keys_unless_the_folder_had_fewer() {
+fn key_count_needs_three_lost_sampled_keys_unless_the_folder_had_fewer() {
     let needs =
-        |(sampled, gone)| Folder { sampled, gone, ..Folder::default() }.needs_census(&DataReading::default(), 0);
+        |(sampled, gone)| Folder { sampled, gone, ..Folder::default() }.needs_key_count(&DataReading::default(), 0);
     assert_eq!([(8, 2), (8, 3), (1, 1), (0, 0)].map(needs), [false, true, true, false]);
 }
 
@@ -58,7 +58,7 @@ fn filling_starts_over_after_a_pause_of_a_day() {
         let filling = Filling { listings: 5, keys: 50, last_at: Some(Timestamp(0)) };
         let (mut folder, reading) = (Folder { filling, ..Folder::default() }, DataReading::default());
         let listed = ListedFolder { keys: 1, added: 1, ..ListedFolder::default() };
-        folder.follow_census(&listed, Vec::new(), &interval(&reading, count(0, 0, 0), now));
+        folder.follow_key_count(&listed, Vec::new(), &interval(&reading, count(0, 0, 0), now));
         assert_eq!(folder.filling.listings, listings);
     }
 }

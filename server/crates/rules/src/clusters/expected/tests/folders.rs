@@ -191,7 +191,7 @@ fn script_that_runs_for_an_hour_is_lost_from_before_its_first_deletion() {
             cluster.lost_folders();
         }
         assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);
-        assert_eq!(cluster.record.data_losses[0].before, KeyCount { keys: 119, revision: start, at: started_at });
+        assert_eq!(cluster.record.data_losses[0].before, KeyTotal { keys: 119, revision: start, at: started_at });
     }
 }
 
@@ -391,7 +391,7 @@ fn folder_of_fewer_than_three_keys_does_not_show_that_a_deletion_has_spared_it()
 }
 
 #[test]
-fn census_of_one_folder_keeps_the_recent_keys_of_the_others() {
+fn key_count_of_one_folder_keeps_the_recent_keys_of_the_others() {
     let mut cluster = adopt(&[("/apps/billing/", 100), ("/apps/auth/", 5000)]);
     cluster.delete("/apps/billing/", 0..90);
     assert_eq!(cluster.lost_folders(), ["/apps/billing/"]);

@@ -176,7 +176,7 @@ proptest! {
 
             // A snapshot starts before any poll has noticed the event, and retention keeps only what it must.
             let snapshot = Snapshot { at: cluster.now, origin: SnapshotOrigin::Manual, ..fixtures::snapshot() };
-            let after_loss = cluster.poll_with_census().is_some();
+            let after_loss = cluster.poll_with_key_count().is_some();
             snapshots.insert(0, Snapshot { after_loss, ..snapshot });
             let kept: Vec<_> = always_kept(&snapshots, &cluster.record.intact_times()).iter().map(|row| row.at).collect();
             snapshots.retain(|row| kept.contains(&row.at));

@@ -123,9 +123,9 @@ impl Simulation {
 
     /// Lets the present keys become lasting ones.
     pub fn age(&mut self) {
-        self.poll_with_census();
+        self.poll_with_key_count();
         self.wait(5 * MINUTE);
-        self.poll_with_census();
+        self.poll_with_key_count();
     }
 
     /// The folders of the open losses, after the next routine comparison.
@@ -146,7 +146,7 @@ impl Simulation {
         self.poll()
     }
 
-    pub fn poll_with_census(&mut self) -> Option<DataLossKind> {
+    pub fn poll_with_key_count(&mut self) -> Option<DataLossKind> {
         self.compare(true)
     }
 
@@ -161,7 +161,7 @@ impl Simulation {
         state.map(|(create_revision, mod_revision)| SampledKey { key: key.clone(), create_revision, mod_revision })
     }
 
-    fn compare(&mut self, is_census_due: bool) -> Option<DataLossKind> {
+    fn compare(&mut self, is_key_count_due: bool) -> Option<DataLossKind> {
         self.wait(1);
         let (base, revision) = (self.record.compare(&self.observed(None)), self.revision);
         let found =
@@ -179,16 +179,16 @@ impl Simulation {
             reading.denies_past = then >= self.compacted && self.sampled_key(&lost.key, then) != Some(lost);
         }
 
-        let is_census_due = is_census_due || base.data.as_ref().is_none_or(|data| data.listed <= 1000);
-        if let Some(mut census) = base.census((!is_census_due).then_some(&reading), self.now) {
+        let is_key_count_due = is_key_count_due || base.data.as_ref().is_none_or(|data| data.listed <= 1000);
+        if let Some(mut key_count) = base.key_count((!is_key_count_due).then_some(&reading), self.now) {
             for (key, &(create_revision, mod_revision)) in &self.keys {
-                if census.covers(key.as_bytes()) {
-                    census.add(&SampledKey { key: key.clone(), create_revision, mod_revision });
-                    census.listed += 1;
+                if key_count.covers(key.as_bytes()) {
+                    key_count.add(&SampledKey { key: key.clone(), create_revision, mod_revision });
+                    key_count.listed += 1;
                 }
             }
-            self.listed += census.listed;
-            reading.census = Some(census);
+            self.listed += key_count.listed;
+            reading.key_count = Some(key_count);
         }
 
         // The record survives a restart of the console.

@@ -15,7 +15,7 @@ const SYSTEM_NAMESPACE_KEY: &[u8] = b"namespaces/kube-system";
 
 /// The keys without a lease under some prefixes. They need not be listed at one revision.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Census {
+pub struct KeyCount {
     pub(super) prefixes: Vec<Key>,
     /// The number of keys that were listed, with or without a lease.
     pub listed: u64,
@@ -42,7 +42,7 @@ fn is_in_system_namespace(key: &[u8]) -> bool {
     key.windows(SYSTEM_NAMESPACE.len()).any(|part| part == SYSTEM_NAMESPACE)
 }
 
-impl Census {
+impl KeyCount {
     /// The prefixes to list, sorted and without overlaps.
     pub fn prefixes(&self) -> &[Key] {
         &self.prefixes
@@ -73,7 +73,7 @@ impl Census {
             self.recent.truncate(RECENT_KEYS);
         }
 
-        // The lowest hashes are a uniform sample, which stays the same from one census to the next.
+        // The lowest hashes are a uniform sample, which stays the same from one key count to the next.
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
         let (is_ordinary, is_fresh) = (!is_in_system_namespace(key), sampled_key.create_revision > self.lasted);
         for name in folders_of(key) {
