@@ -20,7 +20,7 @@ pub enum Work {
 
 /// A reason for unattended work to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hold {
+pub enum Delay {
     Clock,
     /// The console was restored, and its records differ from the cluster.
     OutdatedRecords,
@@ -32,21 +32,21 @@ pub enum Hold {
 
 impl Work {
     /// The conditions under which this work waits.
-    pub fn holds(self) -> &'static [Hold] {
+    pub fn delays(self) -> &'static [Delay] {
         match self {
-            Self::ChangeCluster => &[Hold::Clock, Hold::OutdatedRecords, Hold::Window, Hold::Operation],
+            Self::ChangeCluster => &[Delay::Clock, Delay::OutdatedRecords, Delay::Window, Delay::Operation],
             // The host's claim excludes operations, and a task from before a console restore waits for a user.
-            Self::ChangeHost => &[Hold::Clock, Hold::Window],
+            Self::ChangeHost => &[Delay::Clock, Delay::Window],
             // Any delay lets the excluded member serve old data.
             Self::Fence => &[],
             // An operation can stay paused for months, in which the storage would fill up.
-            Self::Retention => &[Hold::Clock, Hold::OutdatedRecords, Hold::Window, Hold::Restore],
-            Self::FreeSpace => &[Hold::Clock, Hold::OutdatedRecords],
+            Self::Retention => &[Delay::Clock, Delay::OutdatedRecords, Delay::Window, Delay::Restore],
+            Self::FreeSpace => &[Delay::Clock, Delay::OutdatedRecords],
         }
     }
 }
 
-impl Hold {
+impl Delay {
     /// Whether somebody's work on a cluster is this reason to wait.
     pub fn follows_from(self, at_work: &AtWork<'_>) -> bool {
         match self {
@@ -68,41 +68,42 @@ impl Hold {
 }
 
 #[test]
-fn each_condition_holds_exactly_the_work_that_it_makes_unsafe() {
+fn each_condition_delays_exactly_the_work_that_it_makes_unsafe() {
     use Work::*;
-    for (hold, waiting) in [
-        (Hold::Clock, vec![ChangeCluster, ChangeHost, Retention, FreeSpace]),
-        (Hold::OutdatedRecords, vec![ChangeCluster, Retention, FreeSpace]),
-        (Hold::Window, vec![ChangeCluster, ChangeHost, Retention]),
-        (Hold::Restore, vec![Retention]),
+    for (delay, waiting) in [
+        (Delay::Clock, vec![ChangeCluster, ChangeHost, Retention, FreeSpace]),
+        (Delay::OutdatedRecords, vec![ChangeCluster, Retention, FreeSpace]),
+        (Delay::Window, vec![ChangeCluster, ChangeHost, Retention]),
+        (Delay::Restore, vec![Retention]),
         // This includes restores.
-        (Hold::Operation, vec![ChangeCluster]),
+        (Delay::Operation, vec![ChangeCluster]),
     ] {
         for work in [ChangeCluster, ChangeHost, Fence, Retention, FreeSpace] {
-            assert_eq!(work.holds().contains(&hold), waiting.contains(&work), "{work:?} with {hold:?}");
+            assert_eq!(work.delays().contains(&delay), waiting.contains(&work), "{work:?} with {delay:?}");
         }
     }
 }
 
 #[test]
 fn message_names_what_the_work_waits_for() {
-    for (hold, subject) in [
-        (Hold::Clock, "clock"),
-        (Hold::OutdatedRecords, "restored from a backup"),
-        (Hold::Window, "maintenance window"),
-        (Hold::Operation, "another operation"),
+    for (delay, subject) in [
+        (Delay::Clock, "clock"),
+        (Delay::OutdatedRecords, "restored from a backup"),
+        (Delay::Window, "maintenance window"),
+        (Delay::Operation, "another operation"),
     ] {
-        assert!(hold.message().contains(subject), "{hold:?}");
+        assert!(delay.message().contains(subject), "{delay:?}");
     }
 }
 
 #[test]
-fn only_a_restore_holds_more_than_other_operations() {
+fn only_a_restore_delays_more_than_other_operations() {
     let operation = quorate_domain::fixtures::operation();
-    let holds = |at_work| [Hold::Clock, Hold::Window, Hold::Restore, Hold::Operation].map(|h| h.follows_from(&at_work));
+    let delays =
+        |at_work| [Delay::Clock, Delay::Window, Delay::Restore, Delay::Operation].map(|it| it.follows_from(&at_work));
     let busy = AtWork { operation: Some(&operation), ..AtWork::default() };
 
-    assert_eq!(holds(AtWork::default()), [false; 4]);
-    assert_eq!(holds(busy), [false, false, false, true]);
-    assert_eq!(holds(AtWork { is_restoring: true, ..busy }), [false, false, true, true]);
+    assert_eq!(delays(AtWork::default()), [false; 4]);
+    assert_eq!(delays(busy), [false, false, false, true]);
+    assert_eq!(delays(AtWork { is_restoring: true, ..busy }), [false, false, true, true]);
 }

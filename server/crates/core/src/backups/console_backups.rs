@@ -286,7 +286,7 @@ impl Backups {
                 return Ok(());
             };
             let is_left_to_bucket = vault.vault.last_scan.as_ref().is_some_and(|scan| scan.deletion_denied);
-            if is_left_to_bucket || self.unattended_hold(Work::Retention, None).await?.is_some() {
+            if is_left_to_bucket || self.unattended_delay(Work::Retention, None).await?.is_some() {
                 return Ok(());
             }
             let storage = self.open_storage(vault).await?;

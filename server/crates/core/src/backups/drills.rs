@@ -292,7 +292,7 @@ impl Backups {
                 continue;
             }
             // The drill stays due while it waits.
-            if self.unattended_hold(Work::ChangeHost, Some(&schedule.cluster)).await?.is_some() {
+            if self.unattended_delay(Work::ChangeHost, Some(&schedule.cluster)).await?.is_some() {
                 continue;
             }
             // Without a snapshot, the drill stays due and eventually raises an overdue alarm. Uploaded snapshots do not

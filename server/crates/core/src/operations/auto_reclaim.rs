@@ -154,11 +154,11 @@ impl Operations {
         if !self.store.auto_reclaim(id).await? {
             return Ok(Decision::Nothing);
         }
-        let hold = self.backups.unattended_hold(Work::ChangeCluster, Some(id)).await?;
+        let delay = self.backups.unattended_delay(Work::ChangeCluster, Some(id)).await?;
         let attempt = self.recent_reclaim_attempt(id).await?;
         // An operation refreshes the view before it ends, so the view is read after the operations.
         let (view, now) = (self.clusters.latest_view(id)?, self.clock.now());
-        Ok(decide(&Situation { view: &view, hold, attempt: attempt.as_ref(), proposal, now }))
+        Ok(decide(&Situation { view: &view, delay, attempt: attempt.as_ref(), proposal, now }))
     }
 
     /// Plans, measures and starts the operation. Returns the proposal if nothing was started.

@@ -14,7 +14,7 @@ use quorate_domain::operations::plan::Verdict;
 use quorate_domain::problem::FieldError;
 use quorate_domain::{ClusterId, MemberId, OperationId, Problem, ProblemKind, Timestamp};
 use quorate_rules::clusters::at_work::AtWork;
-use quorate_rules::unattended::{Hold, Work};
+use quorate_rules::unattended::{Delay, Work};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -114,7 +114,7 @@ impl Operations {
         for (cluster, schedule) in self.store.due_defrag_schedules(self.clock.now()).await? {
             let (Some(due), Ok(view)) = (schedule.next_at, self.clusters.latest_view(&cluster)) else { continue };
             // Without a trusted clock, the run is not known to be due, and must not be recorded as skipped.
-            if self.backups.unattended_hold(Work::ChangeCluster, Some(&cluster)).await? == Some(Hold::Clock) {
+            if self.backups.unattended_delay(Work::ChangeCluster, Some(&cluster)).await? == Some(Delay::Clock) {
                 continue;
             }
 

@@ -244,8 +244,8 @@ impl Operations {
 
     async fn plan_and_start_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
         let work = if task.fences_member { Work::Fence } else { Work::ChangeHost };
-        if let Some(hold) = self.backups.unattended_hold(work, Some(&task.cluster)).await? {
-            self.set_task_problem(task, hold.message()).await?;
+        if let Some(delay) = self.backups.unattended_delay(work, Some(&task.cluster)).await? {
+            self.set_task_problem(task, delay.message()).await?;
             return Ok(TaskOutcome::Blocked);
         }
         let params = OperationParams::FinishRemoval(FinishRemovalParams { task: task.id.clone() });

@@ -8,7 +8,7 @@ use quorate_domain::operations::plan::Verdict;
 use quorate_domain::operations::tls::RenewParams;
 use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{Problem, ProblemKind};
-use quorate_rules::unattended::{Hold, Work};
+use quorate_rules::unattended::{Delay, Work};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -36,7 +36,7 @@ impl Operations {
     async fn renew_due_certificates(&self) -> Result<(), CoreError> {
         // After a long power cut, expired certificates must not wait for the next check because the hosts came up last.
         let deadline = Instant::now() + MAX_CLOCK_WAIT;
-        while self.backups.unattended_hold(Work::ChangeCluster, None).await? == Some(Hold::Clock)
+        while self.backups.unattended_delay(Work::ChangeCluster, None).await? == Some(Delay::Clock)
             && Instant::now() < deadline
         {
             sleep(FIRST_CHECK_DELAY).await;
@@ -56,7 +56,7 @@ impl Operations {
         let pki = self.pki.load_cluster_pki(&cluster.id).await?;
         if !pki.auto_renew
             || pki.current.is_none()
-            || self.backups.unattended_hold(Work::ChangeCluster, Some(&cluster.id)).await?.is_some()
+            || self.backups.unattended_delay(Work::ChangeCluster, Some(&cluster.id)).await?.is_some()
         {
             return Ok(());
         }

@@ -223,8 +223,8 @@ impl Operations {
     /// Starts `plan` on behalf of the console, without approval, to continue work that a user has set up.
     pub(crate) async fn start_by_console(&self, plan: &Plan, work: Work) -> Result<OperationId, CoreError> {
         // Planning takes time, so the gate may have closed since the job asked.
-        if let Some(hold) = self.backups.unattended_hold(work, plan.cluster.as_ref()).await? {
-            return Err(CoreError::conflict(hold.message()));
+        if let Some(delay) = self.backups.unattended_delay(work, plan.cluster.as_ref()).await? {
+            return Err(CoreError::conflict(delay.message()));
         }
 
         let (actor, draft) = (CONSOLE_ACTOR, AuditDraft::by_console("operation.start", &plan.title));

@@ -111,9 +111,9 @@ impl World {
 
     async fn renew(&mut self) {
         let console = &self.fixture.console;
-        let hold = console.backups.unattended_hold(Work::ChangeCluster, Some(&self.fixture.id)).await.unwrap();
+        let delay = console.backups.unattended_delay(Work::ChangeCluster, Some(&self.fixture.id)).await.unwrap();
         let ca = quorate_pki::inspect(&self.ca.pair().certificate).unwrap();
-        if hold.is_none() && is_renewal_due(&self.certificate, &ca, console.now()) {
+        if delay.is_none() && is_renewal_due(&self.certificate, &ca, console.now()) {
             self.certificate = issue(&self.ca, console.now());
             self.renewals += 1;
         }

@@ -5,22 +5,22 @@ use crate::support::{DAY, Fixture, HOUR};
 use quorate_domain::SnapshotId;
 use quorate_domain::backups::snapshots::{Schedule, Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
-use quorate_rules::unattended::{Hold, Work};
+use quorate_rules::unattended::{Delay, Work};
 
 #[tokio::test]
 async fn each_kind_of_work_waits_for_its_own_conditions() {
     let fixture = Fixture::with_data(1, 0).await;
-    let holds = async || {
-        let mut holds = Vec::new();
+    let delays = async || {
+        let mut delays = Vec::new();
         for work in [Work::ChangeCluster, Work::Retention, Work::ChangeHost, Work::FreeSpace, Work::Fence] {
-            holds.push(fixture.console.backups.unattended_hold(work, Some(&fixture.id)).await.unwrap());
+            delays.push(fixture.console.backups.unattended_delay(work, Some(&fixture.id)).await.unwrap());
         }
-        holds
+        delays
     };
-    assert_eq!(holds().await, [None; 5]);
+    assert_eq!(delays().await, [None; 5]);
 
     fixture.insert_running_operation(1, "restore_in_place").await;
-    assert_eq!(holds().await, [Some(Hold::Operation), Some(Hold::Restore), None, None, None]);
+    assert_eq!(delays().await, [Some(Delay::Operation), Some(Delay::Restore), None, None, None]);
 
     let request = NewMaintenance {
         from: None,
@@ -29,11 +29,11 @@ async fn each_kind_of_work_waits_for_its_own_conditions() {
         replace: false,
     };
     fixture.console.clusters.set_maintenance(&fixture.permit().await, request).await.unwrap();
-    let (window, clock) = (Some(Hold::Window), Some(Hold::Clock));
-    assert_eq!(holds().await, [window, window, window, None, None]);
+    let (window, clock) = (Some(Delay::Window), Some(Delay::Clock));
+    assert_eq!(delays().await, [window, window, window, None, None]);
 
     fixture.clock.set_error(2 * HOUR);
-    assert_eq!(holds().await, [clock, clock, clock, clock, None]);
+    assert_eq!(delays().await, [clock, clock, clock, clock, None]);
     fixture.console.stop().await;
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether the console reclaims the space of a cluster with a NOSPACE alarm by itself.
 
-use super::Hold;
+use super::Delay;
 use quorate_domain::clusters::space::nospace_disarm_threshold;
 use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE, alarms};
 use quorate_domain::etcd::version::{IssueSeverity, Version};
@@ -21,7 +21,7 @@ const MAX_LAG_ENTRIES: u64 = 1000;
 #[derive(Clone, Copy)]
 pub struct Situation<'a> {
     pub view: &'a ClusterView,
-    pub hold: Option<Hold>,
+    pub delay: Option<Delay>,
     /// The last operation that this rule started.
     pub attempt: Option<&'a OperationSummary>,
     /// `None` until the decision has been [`Decision::Plan`].
@@ -62,7 +62,7 @@ pub enum Decision {
 pub enum Obstacle {
     Corrupt,
     AttemptedAt(Timestamp),
-    Held(Hold),
+    Delayed(Delay),
     VoterDown(String),
     VoterBehind(String),
     FullLearner(String),
@@ -89,7 +89,7 @@ pub fn live_keys_fill_quota(live_bytes: u64, quota: u64) -> bool {
 }
 
 pub fn decide(situation: &Situation<'_>) -> Decision {
-    let Situation { view, hold, attempt, proposal, now } = *situation;
+    let Situation { view, delay, attempt, proposal, now } = *situation;
     let is_reclaiming = attempt.is_some_and(|attempt| attempt.state.is_active());
     if !has_alarm(view, NOSPACE) || is_reclaiming {
         return Decision::Nothing;
@@ -98,7 +98,7 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
     let obstacle = has_alarm(view, CORRUPT)
         .then_some(Obstacle::Corrupt)
         .or(attempt.filter(|attempt| is_recent(attempt, now)).map(|attempt| Obstacle::AttemptedAt(attempt.started_at)))
-        .or(hold.map(Obstacle::Held))
+        .or(delay.map(Obstacle::Delayed))
         .or_else(|| view.members.iter().find_map(|member| member_obstacle(view, member)));
     match (obstacle, proposal) {
         (Some(obstacle), _) => Decision::Blocked(obstacle),
@@ -147,8 +147,8 @@ impl fmt::Display for Obstacle {
             Self::AttemptedAt(at) => {
                 write!(f, "The console makes one attempt in 24 hours, and made the last at {}.", at.to_utc_text())
             }
-            Self::Held(Hold::Operation) => write!(f, "Waiting for another operation or a host lock to end."),
-            Self::Held(hold) => write!(f, "{}.", hold.message()),
+            Self::Delayed(Delay::Operation) => write!(f, "Waiting for another operation or a host lock to end."),
+            Self::Delayed(delay) => write!(f, "{}.", delay.message()),
             Self::VoterDown(name) => write!(f, "The voting member {name} is not healthy."),
             Self::VoterBehind(name) => write!(f, "The voting member {name} lags behind the leader."),
             Self::FullLearner(name) => write!(f, "The learner {name} is full, and etcd cannot defragment a learner."),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     fn ready(view: &ClusterView) -> Situation<'_> {
-        Situation { view, hold: None, attempt: None, proposal: Some(&Proposal::Defragment), now: NOW }
+        Situation { view, delay: None, attempt: None, proposal: Some(&Proposal::Defragment), now: NOW }
     }
 
     /// The message of the obstacle, or an empty text if the operation starts.
@@ -226,7 +226,7 @@ mod tests {
     fn running_attempt_is_no_obstacle_to_report() {
         let running = OperationSummary { started_at: NOW, ..fixtures::operation() };
         let view = full(3);
-        let situation = Situation { attempt: Some(&running), hold: Some(Hold::Operation), ..ready(&view) };
+        let situation = Situation { attempt: Some(&running), delay: Some(Delay::Operation), ..ready(&view) };
         assert_eq!(decide(&situation), Decision::Nothing);
     }
 
@@ -251,8 +251,8 @@ mod tests {
 
     #[test]
     fn gate_blocks_before_anything_is_planned() {
-        for (hold, subject) in [(Hold::Clock, "clock"), (Hold::Window, "window"), (Hold::Operation, "host lock")] {
-            assert!(refusal(Situation { hold: Some(hold), proposal: None, ..ready(&full(3)) }).contains(subject));
+        for (delay, subject) in [(Delay::Clock, "clock"), (Delay::Window, "window"), (Delay::Operation, "host lock")] {
+            assert!(refusal(Situation { delay: Some(delay), proposal: None, ..ready(&full(3)) }).contains(subject));
         }
     }
 

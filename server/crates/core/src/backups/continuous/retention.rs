@@ -24,7 +24,7 @@ pub(crate) const MAX_CONCURRENT_DELETES: usize = 32;
 #[quorate_macros::boxed_futures]
 impl Backups {
     pub(super) async fn apply_log_retention(&self, row: &ContinuousBackupRow) -> Result<(), CoreError> {
-        if self.unattended_hold(Work::Retention, Some(&row.cluster)).await?.is_none() {
+        if self.unattended_delay(Work::Retention, Some(&row.cluster)).await?.is_none() {
             let bases = self.bases(&row.cluster).await?;
             let cutoff = self.now().plus_millis(-i64::from(row.retention_hours) * HOUR_MILLIS);
             let expired = &bases[..expired_base_count(&bases, cutoff)];
@@ -75,7 +75,7 @@ impl Backups {
         let size = self.log_size(cluster, &bases).await?;
         let free = free_bytes(&self.vault_row(&row.vault).await?.vault).await;
         let max_size = log_size_limit(row.max_log_mib, size, free).saturating_sub(bytes);
-        if size <= max_size || self.unattended_hold(Work::FreeSpace, Some(cluster)).await?.is_some() {
+        if size <= max_size || self.unattended_delay(Work::FreeSpace, Some(cluster)).await?.is_some() {
             return Ok(());
         }
 
@@ -151,7 +151,7 @@ impl Backups {
         reason: &str,
     ) -> Result<(), CoreError> {
         let Some(first) = timelines.first() else { return Ok(()) };
-        if self.unattended_hold(Work::FreeSpace, Some(cluster)).await?.is_some()
+        if self.unattended_delay(Work::FreeSpace, Some(cluster)).await?.is_some()
             || self.has_open_data_loss(cluster).await
         {
             return Ok(());

@@ -308,7 +308,7 @@ impl Backups {
     /// deletions are also resumed, because their files no longer count toward the budget and would go unnoticed.
     pub(super) async fn apply_retention(&self, id: &ScheduleId) -> Result<(), CoreError> {
         if let Some(schedule) = self.store.schedule(id).await?
-            && self.unattended_hold(Work::Retention, Some(&schedule.cluster)).await?.is_none()
+            && self.unattended_delay(Work::Retention, Some(&schedule.cluster)).await?.is_none()
         {
             let interrupted = self.store.partly_deleted_snapshots(id).await?;
             self.delete_unattended(&self.deletable_snapshots(&schedule, false).await?, EXPIRED_DETAIL).await;
@@ -321,7 +321,7 @@ impl Backups {
     /// `max_used`, also deletes snapshots that would expire after the next snapshot, but only if that frees enough.
     pub(super) async fn free_space_for(&self, id: &ScheduleId, max_used: u64) -> Result<(), CoreError> {
         let Some(schedule) = self.store.schedule(id).await? else { return Ok(()) };
-        if self.unattended_hold(Work::FreeSpace, Some(&schedule.cluster)).await?.is_some() {
+        if self.unattended_delay(Work::FreeSpace, Some(&schedule.cluster)).await?.is_some() {
             return Ok(());
         }
 

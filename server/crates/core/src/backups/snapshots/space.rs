@@ -219,7 +219,7 @@ impl Backups {
             Need::Snapshot(_) => self.snapshots_in(vault).await?.into_iter().filter_map(|row| row.cluster).collect(),
         };
         for cluster in clusters {
-            if self.unattended_hold(Work::FreeSpace, Some(&cluster)).await?.is_none() {
+            if self.unattended_delay(Work::FreeSpace, Some(&cluster)).await?.is_none() {
                 self.add_reclaimable(&mut found, cluster, vault, need).await?;
             }
         }
@@ -227,7 +227,7 @@ impl Backups {
 
         found.removed_logs = UnattachedLog::join(self.store.unattached_timelines(Some(vault)).await?);
         found.removed_logs.retain(|log| may_delete && log.expires_at.is_some());
-        if !found.removed_logs.is_empty() && self.unattended_hold(Work::FreeSpace, None).await?.is_some() {
+        if !found.removed_logs.is_empty() && self.unattended_delay(Work::FreeSpace, None).await?.is_some() {
             found.removed_logs.clear();
         }
 

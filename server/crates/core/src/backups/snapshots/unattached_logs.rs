@@ -140,7 +140,7 @@ impl Backups {
     pub async fn expire_logs(&self) -> Result<(), CoreError> {
         let mut logs = UnattachedLog::join(self.store.unattached_timelines(None).await?);
         logs.retain(|log| log.expires_at.is_some_and(|at| at <= self.now()));
-        if logs.is_empty() || self.unattended_hold(Work::Retention, None).await?.is_some() {
+        if logs.is_empty() || self.unattended_delay(Work::Retention, None).await?.is_some() {
             return Ok(());
         }
 
