@@ -70,7 +70,7 @@ impl Operations {
 
         let mut safety_snapshots = self.store.safety_snapshots().await?;
         for row in &mut safety_snapshots {
-            row.hold = row.active_hold(self.backups.now()).cloned();
+            row.hold = row.active_retention_hold(self.backups.now()).cloned();
         }
 
         Ok(Records {

@@ -63,8 +63,10 @@ impl Tx {
 
     pub async fn set_snapshot_folders(&mut self, id: &SnapshotId, folders: &SnapshotFolders) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(id), &SecretString::from(cells::json("sealed", folders)?))?;
-        let hold =
-            folders.hold().map(|hold| cells::json("hold", &RetentionHold { folder: None, ..hold })).transpose()?;
+        let hold = folders
+            .retention_hold()
+            .map(|hold| cells::json("hold", &RetentionHold { folder: None, ..hold }))
+            .transpose()?;
         let query =
             sqlx::query("INSERT OR REPLACE INTO snapshot_folders (snapshot, hold, key_id, sealed) VALUES (?, ?, ?, ?)");
         let query = query.bind(id.as_str()).bind(hold).bind(encrypted.key_id).bind(encrypted.bytes);

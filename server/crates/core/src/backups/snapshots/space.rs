@@ -1,4 +1,5 @@
-//! Frees space for a new snapshot or log segment. The logs yield first, and then the snapshots that only a hold keeps.
+//! Frees space for a new snapshot or log segment. The logs yield first, and then the snapshots that only a
+//! retention hold keeps.
 //! Nothing yields unless the new file then fits.
 
 use super::take::{SnapshotRequest, SnapshotStartError};
@@ -276,7 +277,8 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         for row in rows {
             let keep = kept.get(&row.id).cloned();
-            let stays = matches!((&keep, need), (Some(Keep::Newest), _) | (Some(Keep::Held { .. }), Need::Log(_)));
+            let stays =
+                matches!((&keep, need), (Some(Keep::Newest), _) | (Some(Keep::RetentionHold { .. }), Need::Log(_)));
             if !stays && tx.unfinished_operation_referencing(row.id.as_str()).await?.is_none() {
                 found.snapshots.push((keep, row));
             }

@@ -190,8 +190,8 @@ impl Backups {
 
         let mut bases = Vec::new();
         for row in expendable_bases(log, self.snapshots_in(&log.vault).await?) {
-            // Only the row of a registered cluster's snapshot has its hold.
-            let hold = self.store.snapshot_folders(&row.id).await?.and_then(|folders| folders.hold());
+            // Only the row of a registered cluster's snapshot has its retention hold.
+            let hold = self.store.snapshot_folders(&row.id).await?.and_then(|folders| folders.retention_hold());
             if hold.is_none_or(|hold| hold.until <= self.now()) {
                 bases.push(row);
             }

@@ -58,7 +58,7 @@ impl RetentionHold {
 
 impl Snapshot {
     /// An expired hold stays stored, so that a clock that runs fast for a while cannot end it.
-    pub fn active_hold(&self, now: Timestamp) -> Option<&RetentionHold> {
+    pub fn active_retention_hold(&self, now: Timestamp) -> Option<&RetentionHold> {
         self.hold.as_ref().filter(|hold| now < hold.until)
     }
 }

@@ -47,7 +47,9 @@ pub fn counted_base_bytes(bases: &[Snapshot], now: Timestamp) -> u64 {
     let previous = usable.next().filter(|base| newest.as_ref().is_some_and(|newest| newest.timeline == base.timeline));
 
     let is_exempt = |row: &Snapshot| {
-        row.protected || row.active_hold(now).is_some() || newest.iter().chain(&previous).any(|base| base.id == row.id)
+        row.protected
+            || row.active_retention_hold(now).is_some()
+            || newest.iter().chain(&previous).any(|base| base.id == row.id)
     };
     bases.iter().filter(|row| row.is_good() && !is_exempt(row)).map(|row| row.bytes.0).sum()
 }

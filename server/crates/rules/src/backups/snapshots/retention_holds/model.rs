@@ -82,9 +82,9 @@ impl World {
             let folders = SnapshotFolders::new(folder_counts(&Vec::from_iter(FOLDERS.into_iter().zip(keys))));
             let index = self.counted.partition_point(|older| older.at < at);
             self.counted.insert(index, CountedSnapshot { id, at, is_usable: true, folders });
-            update_holds(&mut self.counted, index);
+            update_retention_holds(&mut self.counted, index);
 
-            let holds = self.counted.iter().filter_map(|own| own.folders.hold());
+            let holds = self.counted.iter().filter_map(|own| own.folders.retention_hold());
             let active = holds.filter(|hold| hold.until.0 > self.now).count();
             assert!(active <= MAX_EXTRA_SNAPSHOTS);
             self.has_reached_limit |= active == MAX_EXTRA_SNAPSHOTS;
@@ -93,7 +93,7 @@ impl World {
     }
 
     fn apply_retention(&mut self, rules: Retention) {
-        let hold = |id: &SnapshotId| self.counted.iter().find(|own| own.id == *id)?.folders.hold();
+        let hold = |id: &SnapshotId| self.counted.iter().find(|own| own.id == *id)?.folders.retention_hold();
         let stored = self.taken.iter().rev().filter(|(row, _)| self.stored.contains(&row.id));
         let rows: Vec<Snapshot> = stored.map(|(row, _)| Snapshot { hold: hold(&row.id), ..row.clone() }).collect();
         let counted: BTreeSet<SnapshotId> = self.counted.iter().map(|own| own.id.clone()).collect();

@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-const HOLD_MILLIS: i64 = 30 * 86_400_000;
+const RETENTION_HOLD_MILLIS: i64 = 30 * 86_400_000;
 /// The limit for one cluster's holds, and also for its snapshots that wait for another content check.
 const MAX_EXTRA_SNAPSHOTS: usize = 10;
 /// How long a snapshot whose content check has failed waits for a successful one.
 const RETRY_MILLIS: u64 = 3 * 86_400_000;
 
-/// The stored counts and the hold of one snapshot.
+/// The stored counts and the retention hold of one snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotFolders {
     counts: FolderCounts,
@@ -41,7 +41,7 @@ impl SnapshotFolders {
         &self.counts
     }
 
-    pub fn hold(&self) -> Option<RetentionHold> {
+    pub fn retention_hold(&self) -> Option<RetentionHold> {
         // A child that explains its parent's whole loss is the better name.
         let (folder, lost) = self.lost.iter().max_by_key(|(folder, lost)| (**lost, folder.0.len()))?;
         Some(RetentionHold { until: self.held_until?, lost_keys: JsonU64(*lost), folder: Some(folder.clone()) })
@@ -87,10 +87,10 @@ fn first_seen_losses(earlier: &[CountedSnapshot], later: &FolderCounts) -> Vec<(
     losses
 }
 
-/// Updates the holds of a cluster's snapshots, oldest first, after `history[new]` has been counted.
-pub fn update_holds(history: &mut [CountedSnapshot], new: usize) {
+/// Updates the retention holds of a cluster's snapshots, oldest first, after `history[new]` has been counted.
+pub fn update_retention_holds(history: &mut [CountedSnapshot], new: usize) {
     for later in new..history.len() {
-        let until = history[later].at.plus_millis(HOLD_MILLIS);
+        let until = history[later].at.plus_millis(RETENTION_HOLD_MILLIS);
         for (index, folder, lost) in first_seen_losses(&history[..later], &history[later].folders.counts) {
             let held = &mut history[index].folders;
             // The other pairs have been compared before.
@@ -106,7 +106,8 @@ pub fn update_holds(history: &mut [CountedSnapshot], new: usize) {
 /// Each folder's largest loss goes first, so that a queue that drains every day cannot displace all other holds.
 fn drop_smallest_holds(history: &mut [CountedSnapshot]) {
     let Some(now) = history.last().map(|newest| newest.at) else { return };
-    let size = |snapshot: &CountedSnapshot| Some(snapshot.folders.hold().filter(|hold| hold.until > now)?.lost_keys);
+    let size =
+        |snapshot: &CountedSnapshot| Some(snapshot.folders.retention_hold().filter(|hold| hold.until > now)?.lost_keys);
     let mut held: Vec<&mut CountedSnapshot> = history.iter_mut().rev().filter(|own| size(own).is_some()).collect();
     held.sort_by_key(|snapshot| Reverse(size(snapshot)));
 
@@ -127,7 +128,7 @@ pub enum Keep {
     /// Its keys are not counted yet, or those of the snapshot before or after it. The ID is the snapshot to count,
     /// unless its content check has failed.
     Uncounted(Option<SnapshotId>),
-    Held {
+    RetentionHold {
         lost_keys: u64,
     },
     /// It is the newest backup, or the next one will be compared with it. It never yields.
@@ -158,7 +159,10 @@ pub fn kept_snapshots(
     }
 
     for row in own() {
-        kept.extend(row.active_hold(now).map(|hold| (row.id.clone(), Keep::Held { lost_keys: hold.lost_keys.0 })));
+        kept.extend(
+            row.active_retention_hold(now)
+                .map(|hold| (row.id.clone(), Keep::RetentionHold { lost_keys: hold.lost_keys.0 })),
+        );
     }
     let newest = [own().find(|row| row.counts_as_backup()), own().find(|row| is_counted(row))];
     kept.extend(newest.into_iter().flatten().map(|row| (row.id.clone(), Keep::Newest)));
@@ -184,7 +188,7 @@ mod tests {
         let index = history.partition_point(|older| older.at < at);
         let folders = SnapshotFolders::new(folder_counts(prefixes));
         history.insert(index, CountedSnapshot { id, at, is_usable: true, folders });
-        update_holds(history, index);
+        update_retention_holds(history, index);
     }
 
     /// A history in which one application has these sizes, and a larger one does not change.
@@ -198,7 +202,7 @@ mod tests {
 
     /// The day of each held snapshot, and the day on which its hold ends.
     fn held(history: &[CountedSnapshot]) -> Vec<(i64, i64)> {
-        history.iter().filter_map(|own| Some((own.at.0 / DAY, own.folders.hold()?.until.0 / DAY))).collect()
+        history.iter().filter_map(|own| Some((own.at.0 / DAY, own.folders.retention_hold()?.until.0 / DAY))).collect()
     }
 
     #[test]
@@ -224,7 +228,7 @@ mod tests {
             let mut history = Vec::new();
             add(&mut history, 0, before);
             add(&mut history, 1, after);
-            history[0].folders.hold().unwrap().reason()
+            history[0].folders.retention_hold().unwrap().reason()
         };
 
         assert_eq!(reason(&[("/a/b/", 10)], &[("/a/b/", 2)]), "last copy of 8 keys in /a/b/");
@@ -308,7 +312,7 @@ mod tests {
     fn retention_keeps_the_newest_the_uncounted_and_the_held_snapshots() {
         let hold = Some(RetentionHold { until: Timestamp(9), lost_keys: JsonU64(7), folder: None });
         let rows = [row(5, 5), row(4, 4), row(3, 3), Snapshot { hold, ..row(2, 2) }, row(1, 1)];
-        let (newest, held) = (|| Some(Keep::Newest), Some(Keep::Held { lost_keys: 7 }));
+        let (newest, held) = (|| Some(Keep::Newest), Some(Keep::RetentionHold { lost_keys: 7 }));
         let awaits = |index: usize| Some(Keep::Uncounted(Some(rows[index].id.clone())));
 
         assert_eq!(kept(&rows, &[2, 3, 4], 8), [newest(), awaits(1), newest(), held, None]);

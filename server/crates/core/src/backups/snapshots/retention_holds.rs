@@ -1,4 +1,4 @@
-//! Stores, shows and releases the holds on snapshots with the last copy of a folder. `domain` has the rule.
+//! Stores, shows and releases the retention holds on snapshots with the last copy of a folder. `rules` has the rule.
 
 use crate::Actor;
 use crate::audit::AuditDraft;
@@ -8,7 +8,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::snapshots::{FolderCounts, RetentionHold, Snapshot, SnapshotState};
 use quorate_domain::keys::Key;
 use quorate_domain::{Action, ClusterId, SnapshotId};
-use quorate_rules::backups::snapshots::{Keep, SnapshotFolders, kept_snapshots, update_holds};
+use quorate_rules::backups::snapshots::{Keep, SnapshotFolders, kept_snapshots, update_retention_holds};
 use quorate_store::{SnapshotFilter, Tx};
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ impl Backups {
         let before = tx.counted_snapshots(cluster, &snapshot.id).await?;
         let Some(index) = before.iter().position(|row| row.id == snapshot.id) else { return Ok(Vec::new()) };
         let mut history = before.clone();
-        update_holds(&mut history, index);
+        update_retention_holds(&mut history, index);
 
         let mut changed = Vec::new();
         for (row, old) in history.into_iter().zip(before) {
@@ -74,17 +74,17 @@ impl Backups {
 
     /// Adds the name of the held folder, if `actor` may see it.
     pub(super) async fn shown_to(&self, actor: &Actor, mut row: Snapshot) -> Result<Snapshot, CoreError> {
-        let is_held = row.active_hold(self.now()).is_some();
+        let is_held = row.active_retention_hold(self.now()).is_some();
         row.hold = None;
         if is_held && let Some(cluster) = &row.cluster {
             let is_visible = |folder: &Key| actor.rights.allows_key(Action::ViewKeys, cluster, folder.as_bytes());
-            let hold = self.store.snapshot_folders(&row.id).await?.and_then(|folders| folders.hold());
+            let hold = self.store.snapshot_folders(&row.id).await?.and_then(|folders| folders.retention_hold());
             row.hold = hold.map(|hold| RetentionHold { folder: hold.folder.filter(is_visible), ..hold });
         }
         Ok(row)
     }
 
-    /// Ends a snapshot's hold. The next run of retention may delete the snapshot.
+    /// Ends a snapshot's retention hold. The next run of retention may delete the snapshot.
     pub async fn release_snapshot(
         &self,
         permit: &Permit<act::ManageSnapshots>,
