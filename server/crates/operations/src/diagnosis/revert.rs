@@ -63,7 +63,7 @@ pub(crate) fn start_refusal(member: &InspectedMember, after: Option<&MemberConfi
     let inspection = &member.diagnosis.input.as_ref()?.inspection;
     let keeps_binary =
         inspection.next.as_ref().is_ok_and(|next| after.is_some_and(|after| after.binary == next.binary));
-    if inspection.hold.is_some() || inspection.masked {
+    if inspection.block_file.is_some() || inspection.masked {
         Some(Reason::Blocked)
     } else {
         (keeps_binary && member.diagnosis.has(CauseKind::Binary)).then_some(Reason::Binary)

@@ -16,7 +16,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of log lines to read: enough for a panic with its stack trace, and the start that follows it.
 pub(crate) const LOG_LINES: u32 = 200;
 
-/// Prints the state of the unit `$1`, and whether the hold file `$2` exists.
+/// Prints the state of the unit `$1`, and whether the block file `$2` exists.
 const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState,MainPID,NRestarts -- "$1"
 [ ! -e "$2" ] || echo held=yes
 "#;
@@ -27,7 +27,7 @@ pub struct ServiceStatus {
     /// Running, or being started, restarted or stopped.
     pub active: bool,
     pub ready: bool,
-    pub held: bool,
+    pub blocked: bool,
     /// Will not start at boot.
     pub disabled: bool,
     /// Cannot be started at all.
@@ -76,7 +76,7 @@ pub async fn status(host: &Host, layout: &Layout) -> Result<ServiceStatus, Remot
 }
 
 async fn unit_status(host: &Host, unit: &str) -> Result<ServiceStatus, RemoteError> {
-    let command = Command::script(STATUS_SCRIPT, &[unit, &Systemd::service(unit).hold_path()]);
+    let command = Command::script(STATUS_SCRIPT, &[unit, &Systemd::service(unit).block_path()]);
     Ok(parse_unit_status(&host.run(command.root().deadline(STATUS_TIMEOUT)).await?.text()))
 }
 
@@ -150,14 +150,14 @@ fn property<'a>(text: &'a str, name: &str) -> &'a str {
 }
 
 fn parse_unit_status(text: &str) -> ServiceStatus {
-    let (state, held) = (property(text, "ActiveState"), property(text, "held") == "yes");
+    let (state, blocked) = (property(text, "ActiveState"), property(text, "held") == "yes");
     let ready = matches!(state, "active" | "reloading");
     let presence = match (state, property(text, "SubState"), property(text, "Result")) {
         _ if property(text, "LoadState") == "not-found" => SurvivorState::Absent,
         _ if ready => SurvivorState::Running,
         // Without quorum, etcd never reports readiness. A unit with a start timeout then keeps restarting it.
         ("activating", "start", _) | (_, _, "timeout") => SurvivorState::Running,
-        ("inactive" | "failed", ..) if held => SurvivorState::Held,
+        ("inactive" | "failed", ..) if blocked => SurvivorState::Held,
         ("inactive", ..) => SurvivorState::Stopped,
         _ => SurvivorState::Failed,
     };
@@ -167,7 +167,7 @@ fn parse_unit_status(text: &str) -> ServiceStatus {
         presence,
         active,
         ready,
-        held,
+        blocked,
         disabled: property(text, "UnitFileState") == "disabled",
         masked: property(text, "LoadState") == "masked",
         pid: number("MainPID"),
@@ -178,32 +178,32 @@ fn parse_unit_status(text: &str) -> ServiceStatus {
 fn parse_container_status(text: &str) -> ServiceStatus {
     let has = |word: &str| text.lines().any(|line| line == word);
     let number = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.parse::<u32>().ok()).unwrap_or(0);
-    let (pid, held) = (number("pid="), has("held"));
+    let (pid, blocked) = (number("pid="), has("held"));
     let active = pid > 0 || has("running") || has("restarting");
     let presence = match pid {
         1.. => SurvivorState::Running,
         0 if active => SurvivorState::Failed,
-        0 if held => SurvivorState::Held,
+        0 if blocked => SurvivorState::Held,
         0 if has("defined") || has("exited") => SurvivorState::Stopped,
         0 => SurvivorState::Absent,
     };
     let (ready, disabled, restarts) = (has("ready"), has("disabled"), number("restarts="));
-    ServiceStatus { presence, active, ready, held, disabled, masked: false, pid, restarts }
+    ServiceStatus { presence, active, ready, blocked, disabled, masked: false, pid, restarts }
 }
 
 fn parse_pod_status(text: &str) -> ServiceStatus {
     let has = |name: &str| text.contains(&format!("{name}=yes"));
     let pid: u32 = text.lines().find_map(|line| line.strip_prefix("pid=")?.parse().ok()).unwrap_or(0);
-    let (manifest_active, held) = (has("live"), has("held"));
+    let (manifest_active, blocked) = (has("live"), has("held"));
     let presence = match pid {
         1.. => SurvivorState::Running,
         0 if manifest_active && has("kubelet") => SurvivorState::Failed,
-        0 if held => SurvivorState::Held,
+        0 if blocked => SurvivorState::Held,
         0 if manifest_active || has("kept") => SurvivorState::Stopped,
         0 => SurvivorState::Absent,
     };
     let (active, ready) = (manifest_active || pid > 0, has("ready"));
-    ServiceStatus { presence, active, ready, held, disabled: false, masked: false, pid, restarts: 0 }
+    ServiceStatus { presence, active, ready, blocked, disabled: false, masked: false, pid, restarts: 0 }
 }
 
 /// The command that reads a log, in the scripts for pods and for containers.
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systemd_unit_status_is_parsed_as_running_failed_held_stopped_or_absent() {
+    fn systemd_unit_status_is_parsed_as_running_failed_blocked_stopped_or_absent() {
         for (state, sub_state, result, extra, presence, active) in [
             ("active", "running", "success", "", SurvivorState::Running, true),
             ("active", "running", "success", "held=yes", SurvivorState::Running, true),
@@ -256,7 +256,7 @@ mod tests {
             let text = format!("ActiveState={state}\nSubState={sub_state}\nResult={result}\n{extra}\n");
             let status = parse_unit_status(&text);
             assert_eq!(
-                (status.presence, status.active, status.held),
+                (status.presence, status.active, status.blocked),
                 (presence, active, extra == "held=yes"),
                 "{text}"
             );
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn container_status_is_parsed_as_running_failed_held_stopped_or_absent() {
+    fn container_status_is_parsed_as_running_failed_blocked_stopped_or_absent() {
         for (text, presence) in [
             ("running\npid=7\nheld\n", SurvivorState::Running),
             ("restarting\npid=\nrestarts=3\n", SurvivorState::Failed),

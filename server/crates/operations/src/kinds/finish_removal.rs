@@ -39,7 +39,7 @@ struct LeftoverInstallation {
     has_data: bool,
     /// The unit is active. etcd reports readiness only once it follows a leader, which a removed member never does.
     serving: bool,
-    held: bool,
+    blocked: bool,
     /// Earlier `initial-cluster-token` values of the cluster, in addition to the task's `cluster_token`.
     earlier_tokens: Vec<String>,
 }
@@ -119,9 +119,9 @@ fn build_plan(
     let mut retirement = if task.fences_member { retirement.actions_with_fence() } else { retirement.actions() };
     if let Ok(state) = state {
         retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
-        // The unit is now disabled and has no data, so its hold (start block) would only keep a new member from
+        // The unit is now disabled and has no data, so its block would only keep a new member from
         // starting.
-        retirement.actions.extend(state.held.then(|| service().release_hold()).into_iter().flatten());
+        retirement.actions.extend(state.blocked.then(|| service().unblock()).into_iter().flatten());
     }
     let retirement = Lane { diagnose: vec![service().log_tail_command()], ..Lane::new(location.clone(), retirement) };
     let host_suffix = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
@@ -177,7 +177,13 @@ async fn inspect_host(
         SurvivorState::Absent => None,
         _ => Some(MemberConfig::read_layout(&connection, &task.layout).await?),
     };
-    Ok(LeftoverInstallation { config, has_data, serving: status.ready, held: status.held, earlier_tokens: Vec::new() })
+    Ok(LeftoverInstallation {
+        config,
+        has_data,
+        serving: status.ready,
+        blocked: status.blocked,
+        earlier_tokens: Vec::new(),
+    })
 }
 
 /// Checks whether the member has rejoined the cluster outside the console.

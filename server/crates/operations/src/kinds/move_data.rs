@@ -1,6 +1,6 @@
 //! Moves the data directory, the WAL or both to another disk, one member at a time.
 //!
-//! Each member has three steps: copy, switch and start. It is held from the first to the last, so that no step that is
+//! Each member has three steps: copy, switch and start. It is blocked from the first to the last, so that no step that is
 //! repeated after a power cut finds newer data. A rollback first copies the current data over the old files, because a
 //! member that starts on an outdated log forgets its votes and its writes. If etcd exits for good on the copy, the
 //! member's three steps are rolled back without the user.
@@ -247,14 +247,14 @@ impl<'a> Move<'a> {
         membership::skip_if_member_down(&[more, guards].concat(), self.member)
     }
 
-    fn hold_and_stop(&self) -> Vec<Action> {
+    fn block_and_stop(&self) -> Vec<Action> {
         let service = self.member.service();
         let ports = self.member.record.as_ref().map_or([0; 2], crate::shared::restoring::ports);
         let condition = service.is_stopped(&self.old.data, ports);
         let stopped = Effect::Guard { condition, otherwise: "etcd is still running. Stop it, then retry".into() };
         // The job of an earlier attempt has etcd's files open, and has passed this guard.
         let stopped = Action::from(stopped).unless(is_copying(&self.transfers));
-        [service.hold(), vec![service.stop(STOP_TIMEOUT_SECONDS), stopped]].concat()
+        [service.block(), vec![service.stop(STOP_TIMEOUT_SECONDS), stopped]].concat()
     }
 
     /// A failure, such as a full disk, starts the member again on its old files.
@@ -268,7 +268,7 @@ impl<'a> Move<'a> {
         }
         actions
             .extend(self.guarded(context, vec![StartChange::default().guard(&context.record.id, &self.member.name())]));
-        actions.extend([marker.actions, self.hold_and_stop()].concat());
+        actions.extend([marker.actions, self.block_and_stop()].concat());
 
         let mut undo = Vec::new();
         for transfer in &self.transfers {
@@ -285,7 +285,7 @@ impl<'a> Move<'a> {
         }
 
         let rejoined = membership::wait_for_agreement(&context.target(), &context.down_member_names());
-        undo.extend([service.release_hold(), service.start(), vec![rejoined], marker.undo].concat());
+        undo.extend([service.unblock(), service.start(), vec![rejoined], marker.undo].concat());
         Lane {
             rolls_back: true,
             undo_unless: Some(not_started),
@@ -326,8 +326,8 @@ impl<'a> Move<'a> {
         let moved = self.transfers.iter().map(|transfer| transfer.to.files.as_str());
         let opened = access::require_open(&self.config.unit, moved);
 
-        let actions = [service.release_hold(), vec![service.reset_failure()], restart, vec![opened]].concat();
-        let undo = [self.guarded(context, Vec::new()), self.hold_and_stop(), copies.collect()].concat();
+        let actions = [service.unblock(), vec![service.reset_failure()], restart, vec![opened]].concat();
+        let undo = [self.guarded(context, Vec::new()), self.block_and_stop(), copies.collect()].concat();
         Lane {
             diagnose: vec![service.log_tail_command()],
             ..Lane::new(self.location.clone(), ReversibleActions { actions, undo })

@@ -437,7 +437,7 @@ fn excluded_member<'a>(
         member,
         host: &member_host.host,
         prior_state: PriorState::new(
-            report.held.contains(&member_host.host.id),
+            report.blocked.contains(&member_host.host.id),
             // Without its disk, the member has lost the entries that it acknowledged, so a rollback must not start it.
             matches!(survivor.state, SurvivorState::Running | SurvivorState::Failed) && survivor.unmounted.is_empty(),
         ),

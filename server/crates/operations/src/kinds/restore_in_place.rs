@@ -210,7 +210,7 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
             "Create the directory and make the etcd service user its owner",
         ));
     }
-    if inspection.held {
+    if inspection.blocked {
         let message = "an unfinished operation blocks etcd from starting".to_owned();
         let advice = "A completed restore removes the block. A rollback leaves it in place";
         checks.push(check(CheckKind::StartupBlock, Verdict::Warn, message, advice));

@@ -300,7 +300,7 @@ fn steps(
     }
     steps.push(
         step_per_member("hold", "Block etcd from starting on every host, even after a reboot", &|revert| {
-            revert.service().reversible_hold(revert.inspection.prior_state())
+            revert.service().reversible_block(revert.inspection.prior_state())
         })
         .with_role(StepRole::Hold),
     );
@@ -321,8 +321,8 @@ fn steps(
     }));
     steps.push(
         step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
-            actions: revert.service().release_hold_and_start(),
-            undo: [revert.service().hold(), revert.stop()].concat(),
+            actions: revert.service().unblock_and_start(),
+            undo: [revert.service().block(), revert.stop()].concat(),
         })
         .with_role(StepRole::Start),
     );

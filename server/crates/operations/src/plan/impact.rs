@@ -15,7 +15,7 @@ impl Plan {
 
         let is_stopped = |member: &&ClusterMemberRecord| match self.kind().map(OperationKind::disruption) {
             // A restore prepares its data while the cluster still serves clients.
-            Some(Disruption::ClusterDown) => self.steps_with(StepRole::Hold).all(|hold| hold <= index),
+            Some(Disruption::ClusterDown) => self.steps_with(StepRole::Hold).all(|block| block <= index),
             Some(Disruption::HostsDown) => step.lanes.first().is_some_and(|lane| is_on_host_of(lane, member)),
             _ => step
                 .lanes

@@ -61,26 +61,26 @@ pub trait ServiceManager: Send + Sync {
     /// The short form of [`Self::retire`], for an operator to type.
     fn retire_command(&self) -> Run;
 
-    /// Places a hold, which blocks every start of etcd, including a manual start. Does not stop a running process.
-    fn hold(&self) -> Vec<Action>;
+    /// Blocks every start of etcd, including a manual start. Does not stop a running process.
+    fn block(&self) -> Vec<Action>;
 
-    /// Removes the start block that [`Self::hold`] placed, without starting etcd.
-    fn release_hold(&self) -> Vec<Action>;
+    /// Removes the block that [`Self::block`] placed, without starting etcd.
+    fn unblock(&self) -> Vec<Action>;
 
-    fn release_hold_and_start(&self) -> Vec<Action> {
-        [self.release_hold(), self.start()].concat()
+    fn unblock_and_start(&self) -> Vec<Action> {
+        [self.unblock(), self.start()].concat()
     }
 
-    fn hold_path(&self) -> String;
+    fn block_path(&self) -> String;
 
     /// Blocks every start of etcd until [`Self::release_fence`], even if another tool installs and enables the service
-    /// again. Unlike a hold, a fence outlasts its operation. Does not stop a running process.
+    /// again. Unlike a block, a fence outlasts its operation. Does not stop a running process.
     fn fence(&self) -> Vec<Action>;
 
     /// Removes the fence without starting etcd. The rollback places it again.
     fn release_fence(&self) -> ReversibleActions;
 
-    /// The condition that the service manager has begun to start etcd, so that a new hold cannot prevent this start.
+    /// The condition that the service manager has begun to start etcd, so that a new block cannot prevent this start.
     fn has_started(&self) -> Condition;
 
     fn is_ready(&self) -> Condition;
@@ -118,18 +118,18 @@ pub trait ServiceManager: Send + Sync {
         vec![self.stop(seconds), self.reset_failure(), verify.into()]
     }
 
-    /// Blocks etcd from starting. The rollback restores the prior state, including another operation's hold.
-    fn reversible_hold(&self, prior: PriorState) -> ReversibleActions {
+    /// Blocks etcd from starting. The rollback restores the prior state, including another operation's block.
+    fn reversible_block(&self, prior: PriorState) -> ReversibleActions {
         let undo = match prior {
-            PriorState::Running => [self.release_hold(), self.start()].concat(),
-            PriorState::Stopped => self.release_hold(),
-            PriorState::Held => Vec::new(),
-            PriorState::HeldAndRunning => {
+            PriorState::Running => [self.unblock(), self.start()].concat(),
+            PriorState::Stopped => self.unblock(),
+            PriorState::Blocked => Vec::new(),
+            PriorState::BlockedAndRunning => {
                 let started = Effect::Wait { condition: self.has_started(), deadline_seconds: 60 };
-                [self.release_hold(), self.start(), vec![started.into()], self.hold()].concat()
+                [self.unblock(), self.start(), vec![started.into()], self.block()].concat()
             }
         };
-        ReversibleActions { actions: self.hold(), undo }
+        ReversibleActions { actions: self.block(), undo }
     }
 }
 
@@ -138,16 +138,16 @@ pub enum PriorState {
     /// Running or starting.
     Running,
     Stopped,
-    Held,
+    Blocked,
     /// Already blocked from starting by an unfinished operation, but still running.
-    HeldAndRunning,
+    BlockedAndRunning,
 }
 
 impl PriorState {
-    pub fn new(held: bool, running: bool) -> Self {
-        match (held, running) {
-            (true, false) => Self::Held,
-            (true, true) => Self::HeldAndRunning,
+    pub fn new(blocked: bool, running: bool) -> Self {
+        match (blocked, running) {
+            (true, false) => Self::Blocked,
+            (true, true) => Self::BlockedAndRunning,
             (false, true) => Self::Running,
             (false, false) => Self::Stopped,
         }

@@ -107,7 +107,7 @@ fn restore_needs(record: &ClusterRecord) -> BTreeMap<HostId, Needs> {
 
         let prepare = Run::new(["/bin/sh", "-c", RESTORE_SCRIPT]).as_job().into();
         let stop = service.stop_and_verify(&member.data_dir, restoring::ports(member), 0);
-        let actions = [vec![prepare, service.restart()], service.hold(), stop, service.start()].concat();
+        let actions = [vec![prepare, service.restart()], service.block(), stop, service.start()].concat();
         actions.iter().for_each(|action| needs.add_action(action));
         needs.add_closed_member(&member.into());
         needs.is_routine = true;

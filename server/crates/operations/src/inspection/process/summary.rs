@@ -107,7 +107,7 @@ impl Sample<'_> {
             state: status.presence,
             disabled: status.disabled,
             masked: status.masked,
-            hold: status.held.then(|| crate::plan::service::of(layout).hold_path()),
+            block_file: status.blocked.then(|| crate::plan::service::of(layout).block_path()),
             running: is_running.then(|| etcd_process(output)),
             next,
             addresses: if has_own_network { Vec::new() } else { output.bindable_addresses() },
@@ -308,8 +308,8 @@ fn young_process_of_a_unit_that_keeps_failing_does_not_count_as_running() {
         let stat = |ticks: u32| format!("7 (etcd) {}{ticks}", "0 ".repeat(19));
         let text = format!("pid=7\0starts={}\n{}", stat(0), stat(uptime_ticks));
         let output = ProcessOutput(HostInventory::parse(Scope::default(), &text));
-        let (presence, [ready, held, disabled, masked]) = (SurvivorState::Running, [false; 4]);
-        let status = ServiceStatus { presence, active: true, ready, held, disabled, masked, pid: 7, restarts };
+        let (presence, [ready, blocked, disabled, masked]) = (SurvivorState::Running, [false; 4]);
+        let status = ServiceStatus { presence, active: true, ready, blocked, disabled, masked, pid: 7, restarts };
         let sample =
             Sample { layout: &layout, config: Ok(&config), status, has_new_image: false, output, log: Vec::new() };
 

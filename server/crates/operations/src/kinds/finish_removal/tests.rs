@@ -20,7 +20,7 @@ fn task() -> HostTask {
 
 fn leftover_state(conf: Option<&str>, has_data: bool) -> Result<LeftoverInstallation, CallError> {
     let (config, earlier_tokens) = (conf.map(MemberConfig::from_yaml), Vec::new());
-    Ok(LeftoverInstallation { config, has_data, serving: false, held: false, earlier_tokens })
+    Ok(LeftoverInstallation { config, has_data, serving: false, blocked: false, earlier_tokens })
 }
 
 fn plan_for(state: &Result<LeftoverInstallation, CallError>, membership: &MembershipStatus) -> Plan {
@@ -112,9 +112,9 @@ fn fencing_requires_the_current_or_an_earlier_initial_cluster_token() {
 
 #[test]
 fn plan_removes_the_drop_in_that_prevents_the_removed_member_from_starting() {
-    let plan = |held| {
+    let plan = |blocked| {
         plan_for(
-            &leftover_state(Some(CONF), true).map(|state| LeftoverInstallation { held, ..state }),
+            &leftover_state(Some(CONF), true).map(|state| LeftoverInstallation { blocked, ..state }),
             &MembershipStatus::NotMember,
         )
     };

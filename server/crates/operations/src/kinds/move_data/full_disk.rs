@@ -28,7 +28,7 @@ pub(super) fn free_space_and_mark(
     token: &str,
 ) -> (ReversibleActions, Condition) {
     let (marker, _) = start_marker(token, STEP);
-    // A marker in memory is enough until the hold, because a boot starts etcd again.
+    // A marker in memory is enough until the block, because a boot starts etcd again.
     let stopping = format!("/run/quorate-stopping-{token}");
     let has_space = Condition::Succeeds { argv: command("has-space", old).argv };
     let forget = || vec![Action::from(Run::new(["rm", "-f", &stopping]))];

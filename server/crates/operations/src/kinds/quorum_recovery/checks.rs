@@ -58,7 +58,7 @@ pub(super) fn member_check(
         MemberDisposition::Included(member_host, _) => {
             let survivor = report.survivor(name);
             let data_summary = survivor.map_or_else(String::new, describe_data);
-            if report.held.contains(&member_host.host.id) {
+            if report.blocked.contains(&member_host.host.id) {
                 let message = format!("included; {data_summary}; an unfinished operation blocks etcd from starting");
                 let advice = "Rolling back that operation, if possible, may restore the whole cluster. Quorum recovery \
                  supersedes a paused operation, and rolling back the recovery leaves etcd blocked on this host";
@@ -174,11 +174,12 @@ pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) ->
             advice,
         );
     }
-    let held = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| report.held.contains(host));
-    let held: Vec<&str> = report.survivors.iter().filter(held).map(|survivor| survivor.host_name.as_str()).collect();
+    let blocked = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| report.blocked.contains(host));
+    let blocked: Vec<&str> =
+        report.survivors.iter().filter(blocked).map(|survivor| survivor.host_name.as_str()).collect();
     match report.restart_advice(&params.excluded) {
-        None if !held.is_empty() => {
-            let message = format!("an unfinished operation blocks etcd from starting on {}", held.join(" and "));
+        None if !blocked.is_empty() => {
+            let message = format!("an unfinished operation blocks etcd from starting on {}", blocked.join(" and "));
             let advice = "Check that operation first. Rolling it back, if possible, restores the previous state";
             Check::new(CheckKind::NoQuorum, "", Verdict::Warn, message, advice)
         }

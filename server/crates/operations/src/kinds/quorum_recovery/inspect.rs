@@ -46,7 +46,7 @@ pub(super) struct SurvivorReport {
     pub survivors: Vec<Survivor>,
     pub networks: BTreeMap<HostId, HostNetwork>,
     /// The hosts where an unfinished operation blocks the unit from starting, whether or not etcd is running.
-    pub held: BTreeSet<HostId>,
+    pub blocked: BTreeSet<HostId>,
     /// The response of each host that the user declared powered off or isolated, but that responds.
     pub signs_of_life: BTreeMap<HostId, String>,
     /// A majority responds, so no recovery is needed.
@@ -175,7 +175,7 @@ pub(super) async fn inspect_survivors(
     }));
     let (probe, inspections) =
         tokio::join!(planner.probe_quorum(&target, &powered_off_names, PLAN_SILENCE), inspections);
-    let (mut survivors, mut held) = (Vec::new(), BTreeSet::new());
+    let (mut survivors, mut blocked) = (Vec::new(), BTreeSet::new());
     let (mut member_hosts, mut networks) = (Vec::new(), BTreeMap::new());
     let mut signs_of_life = BTreeMap::new();
     for (sign, (survivor, inspected)) in inspections {
@@ -183,7 +183,7 @@ pub(super) async fn inspect_survivors(
         survivors.push(survivor);
         let Some((member_host, inspection)) = inspected else { continue };
         if let (Ok(status), Ok(addresses), host) = (inspection.service, inspection.addresses, &member_host.host) {
-            held.extend(status.held.then(|| host.id.clone()));
+            blocked.extend(status.blocked.then(|| host.id.clone()));
             networks.insert(host.id.clone(), HostNetwork { addresses, ssh: host.address.parse().ok() });
         }
         member_hosts.push(member_host);
@@ -197,7 +197,7 @@ pub(super) async fn inspect_survivors(
         member_hosts,
         survivors,
         networks,
-        held,
+        blocked,
         signs_of_life,
         has_quorum: probe.majority.is_some(),
         standalone: probe.standalone,

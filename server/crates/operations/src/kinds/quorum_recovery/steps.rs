@@ -77,10 +77,10 @@ impl RecoveryPlanBuilder<'_> {
             steps.push(self.restore.fetch_step(snapshot));
         }
         steps.extend(crate::shared::restoring::etcdutl::stage_step(&self.restore.members));
-        let [mut hold, mut stop] =
+        let [mut block, mut stop] =
             <[Step; 2]>::try_from(self.restore.stop_steps()).map_err(|_| "internal error: expected two steps")?;
-        hold.lanes.extend(
-            self.excluded.iter().map(|member| member.lane(member.service().reversible_hold(member.prior_state))),
+        block.lanes.extend(
+            self.excluded.iter().map(|member| member.lane(member.service().reversible_block(member.prior_state))),
         );
         stop.lanes.extend(
             self.excluded
@@ -94,10 +94,10 @@ impl RecoveryPlanBuilder<'_> {
             stop.title = "Stop all members, and upload the temporary etcd meanwhile".into();
             stop.lanes.push(self.member_restore(host)?.lane(upload));
         }
-        for lane in hold.lanes.iter_mut().chain(&mut stop.lanes) {
+        for lane in block.lanes.iter_mut().chain(&mut stop.lanes) {
             lane.actions.insert(0, self.still_no_quorum_guard());
         }
-        steps.extend([hold, stop]);
+        steps.extend([block, stop]);
         steps.extend(self.cold_copy_step());
         steps.extend(self.snapshot_step()?);
         steps.push(self.prepare_step());
@@ -346,11 +346,11 @@ impl ExcludedMember<'_> {
         )
     }
 
-    /// Moves the data aside, disables the unit, and replaces its hold with a fence.
+    /// Moves the data aside, disables the unit, and replaces its block with a fence.
     fn retire(&self, token: &str) -> ReversibleActions {
         let retirement =
             Retirement { service: self.service(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }
                 .actions_with_fence();
-        retirement.then(ReversibleActions { actions: self.service().release_hold(), undo: Vec::new() })
+        retirement.then(ReversibleActions { actions: self.service().unblock(), undo: Vec::new() })
     }
 }

@@ -52,14 +52,14 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
     let mut survivors: Vec<Survivor> = (1..=size).zip(&record.members).map(survivor).collect();
     quorate_rules::backups::snapshots::rank_survivors(&mut survivors);
     let snapshots = vec![Snapshot { cluster: Some(record.id.clone()), ..restoring::tests::sample() }];
-    let (held, marks, now) = (Default::default(), Vec::new(), Timestamp(0));
+    let (blocked, marks, now) = (Default::default(), Vec::new(), Timestamp(0));
     let cluster = record.id.clone();
     let report = SurvivorReport {
         cluster,
         member_hosts,
         survivors,
         networks: Default::default(),
-        held,
+        blocked,
         signs_of_life: Default::default(),
         has_quorum: false,
         standalone: Vec::new(),
@@ -473,9 +473,9 @@ fn excluded_member_is_verified_to_be_stopped() {
 fn recovery_accepts_hosts_where_etcd_startup_is_blocked_and_rollback_leaves_it_blocked() {
     let (record, mut report) = survivor_report(3, 2);
     for n in 1..=2u8 {
-        report.held.insert(host(n).id);
+        report.blocked.insert(host(n).id);
         let inspection = report.member_hosts[usize::from(n) - 1].inspection.as_mut().expect("found");
-        (inspection.held, inspection.running) = (true, false);
+        (inspection.blocked, inspection.running) = (true, false);
     }
     for survivor in &mut report.survivors {
         if survivor.state == SurvivorState::Running {

@@ -27,7 +27,7 @@ pub(crate) fn inspection(n: u8) -> HostInspection {
         owner: "etcd:etcd".into(),
         token_used: false,
         has_moved_aside_data: false,
-        held: false,
+        blocked: false,
         config: MemberConfig::from_yaml(&CONF.replace("lab1", &format!("lab{n}"))),
         config_before_loopback: None,
         wal_dir: None,
@@ -145,7 +145,7 @@ fn restore_reopens_a_loopback_only_member_and_rollback_leaves_its_startup_blocke
     let closed = CONF.replace("http://10.77.0.11:2379,http://localhost:2379", "http://127.0.0.1:2379");
     let plan = plan_with(|member_hosts, _, _| {
         let inspection = member_hosts[0].inspection.as_mut().expect("found");
-        (inspection.held, inspection.running, inspection.config_before_loopback) =
+        (inspection.blocked, inspection.running, inspection.config_before_loopback) =
             (true, false, Some(inspection.config.clone()));
         inspection.config = MemberConfig::from_yaml(&closed);
     });

@@ -117,18 +117,18 @@ impl ServiceManager for ContainerService {
         self.systemd().map_or_else(compose, |unit| unit.retire_command())
     }
 
-    fn hold(&self) -> Vec<Action> {
-        self.systemd().map_or_else(|| self.actions(&["block", "hold"]), |unit| unit.hold())
+    fn block(&self) -> Vec<Action> {
+        self.systemd().map_or_else(|| self.actions(&["block", "hold"]), |unit| unit.block())
     }
 
-    fn release_hold(&self) -> Vec<Action> {
-        self.systemd().map_or_else(|| self.actions(&["unblock", "hold"]), |unit| unit.release_hold())
+    fn unblock(&self) -> Vec<Action> {
+        self.systemd().map_or_else(|| self.actions(&["unblock", "hold"]), |unit| unit.unblock())
     }
 
-    fn hold_path(&self) -> String {
+    fn block_path(&self) -> String {
         let Container { name, project, .. } = &self.container;
         self.systemd()
-            .map_or_else(|| format!("/var/lib/quorate-containers/{project}/{name}/hold"), |unit| unit.hold_path())
+            .map_or_else(|| format!("/var/lib/quorate-containers/{project}/{name}/hold"), |unit| unit.block_path())
     }
 
     fn fence(&self) -> Vec<Action> {

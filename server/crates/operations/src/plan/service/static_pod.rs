@@ -72,15 +72,15 @@ impl ServiceManager for StaticPod {
         Run::new(["mv", MANIFEST, "/etc/kubernetes/"])
     }
 
-    fn hold(&self) -> Vec<Action> {
+    fn block(&self) -> Vec<Action> {
         vec![run(&["block", "hold"]).into()]
     }
 
-    fn release_hold(&self) -> Vec<Action> {
+    fn unblock(&self) -> Vec<Action> {
         vec![run(&["unblock", "hold"]).into()]
     }
 
-    fn hold_path(&self) -> String {
+    fn block_path(&self) -> String {
         "/etc/kubernetes/quorate/hold".into()
     }
 

@@ -1,6 +1,6 @@
 //! Manages etcd as a systemd unit.
 //!
-//! A hold blocks the unit from starting. It consists of a marker file and a drop-in that tests for that file. Both are
+//! A block keeps the unit from starting. It consists of a marker file and a drop-in that tests for that file. Both are
 //! in one directory, so a missing or late mount cannot expose one without the other. The unit file is not changed.
 //!
 //! A fence is one drop-in that tests for its own existence. It survives playbooks, which rewrite the unit file.
@@ -12,8 +12,8 @@ use quorate_domain::etcd::conf::FENCE_DROP_IN;
 /// The timeout for a restart. A `Type=notify` restart blocks until the member has loaded its data and rejoined.
 const RESTART_TIMEOUT_SECONDS: u32 = 180;
 
-/// The content of the hold file, for an operator who finds it.
-const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
+/// The content of the block file, for an operator who finds it.
+const BLOCK_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
                      The operation that wrote this removes it. By hand: remove it, then start the unit.\n";
 
 const IS_STOPPED_SCRIPT: &str = include_str!("systemd_stopped.sh");
@@ -157,40 +157,40 @@ impl ServiceManager for Systemd {
         self.systemctl(&["disable", "--now"])
     }
 
-    fn hold(&self) -> Vec<Action> {
-        let (unit, directory, hold_file) = (&self.unit, self.drop_in_dir(), self.hold_path());
-        let (drop_in, condition) = (format!("{hold_file}.conf"), format!("ConditionPathExists=!{hold_file}\n"));
+    fn block(&self) -> Vec<Action> {
+        let (unit, directory, block_file) = (&self.unit, self.drop_in_dir(), self.block_path());
+        let (drop_in, condition) = (format!("{block_file}.conf"), format!("ConditionPathExists=!{block_file}\n"));
         let otherwise = format!("systemd does not load {drop_in} for {unit}. Roll back and check the unit name");
         vec![
             Run::new(["mkdir", "--parents", &directory]).into(),
-            put_root_file(&hold_file, HOLD_NOTICE.into()),
+            put_root_file(&block_file, BLOCK_NOTICE.into()),
             put_root_file(&drop_in, format!("[Unit]\n{condition}")),
-            // Sync the directory entries too, so that the hold survives a power failure.
+            // Sync the directory entries too, so that the block survives a power failure.
             Run::new(["sync", &directory]).into(),
             daemon_reload(),
             Effect::Guard { condition: self.output_condition(&["cat"], condition), otherwise }.into(),
         ]
     }
 
-    fn release_hold(&self) -> Vec<Action> {
-        let (directory, hold_file) = (self.drop_in_dir(), self.hold_path());
+    fn unblock(&self) -> Vec<Action> {
+        let (directory, block_file) = (self.drop_in_dir(), self.block_path());
         let remove_directory = Run::new(["rmdir", "--ignore-fail-on-non-empty", &directory]);
         vec![
-            Run::new(["rm", "-f", &hold_file, &format!("{hold_file}.conf")]).into(),
+            Run::new(["rm", "-f", &block_file, &format!("{block_file}.conf")]).into(),
             Action::from(remove_directory).unless(Condition::absent(&directory)),
             daemon_reload(),
         ]
     }
 
     /// The reload only forgets the drop-in, so it can run while the members elect a leader.
-    fn release_hold_and_start(&self) -> Vec<Action> {
-        let mut actions = [self.release_hold(), self.start()].concat();
+    fn unblock_and_start(&self) -> Vec<Action> {
+        let mut actions = [self.unblock(), self.start()].concat();
         actions.sort_by_key(|action| *action == daemon_reload());
         actions
     }
 
-    /// The path of the hold file. Removing the file lifts the hold without a daemon reload.
-    fn hold_path(&self) -> String {
+    /// The path of the block file. Removing the file lifts the block without a daemon reload.
+    fn block_path(&self) -> String {
         format!("{}/quorate-hold", self.drop_in_dir())
     }
 
@@ -218,7 +218,7 @@ impl ServiceManager for Systemd {
         ReversibleActions { actions: vec![remove.into(), sync.into(), daemon_reload()], undo: self.fence() }
     }
 
-    /// systemd tests for the hold file when the start job runs, not when it is queued.
+    /// systemd tests for the block file when the start job runs, not when it is queued.
     fn has_started(&self) -> Condition {
         let script = r#"[ "$(systemctl show --property=ActiveState --value "$1")" != inactive ]"#;
         Condition::succeeds(["/bin/sh", "-c", script, "sh", &self.unit])
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn blocking_a_unit_writes_the_marker_file_before_the_drop_in_that_checks_for_it() {
-        let json = serde_json::to_string(&Systemd::service("etcd.service").hold()).expect("JSON");
+        let json = serde_json::to_string(&Systemd::service("etcd.service").block()).expect("JSON");
         assert!(json.contains("ConditionPathExists=!/etc/systemd/system/etcd.service.d/quorate-hold\\n"), "{json}");
         let position = |text: &str| json.find(text).expect(text);
         assert!(position("must not start") < position("[Unit]"));
@@ -314,9 +314,9 @@ mod tests {
     #[test]
     fn rollback_unblocks_the_unit_and_starts_it_only_if_it_was_running() {
         let service = Systemd::service("etcd.service");
-        let undo = |prior| service.reversible_hold(prior).undo;
-        assert_eq!(undo(PriorState::Running), [service.release_hold(), service.start()].concat());
-        assert_eq!(undo(PriorState::Stopped), service.release_hold());
-        assert_eq!(undo(PriorState::Held), [], "another operation's hold stays");
+        let undo = |prior| service.reversible_block(prior).undo;
+        assert_eq!(undo(PriorState::Running), [service.unblock(), service.start()].concat());
+        assert_eq!(undo(PriorState::Stopped), service.unblock());
+        assert_eq!(undo(PriorState::Blocked), [], "another operation's hold stays");
     }
 }

@@ -42,12 +42,12 @@ impl FirstWal {
         let (service, name) = (self.config.service(), &member.name);
         let move_up = Run::new(["/bin/sh", "-c", MOVE_UP_SCRIPT, "sh", &self.first_directory, &self.directory]);
         let actions = [
-            service.hold(),
+            service.block(),
             vec![service.stop(STOP_TIMEOUT_SECONDS), move_up.with_timeout(120).into()],
             self.config.overwrite(&self.first_config),
-            service.release_hold_and_start(),
+            service.unblock_and_start(),
         ];
-        let work = ReversibleActions { actions: actions.concat(), undo: service.release_hold() };
+        let work = ReversibleActions { actions: actions.concat(), undo: service.unblock() };
         let lane = Lane { diagnose: vec![service.log_tail_command()], ..Lane::new(location, work) };
 
         let title = format!("Restart {name} with its WAL in {}", self.directory);

@@ -78,7 +78,7 @@ pub(crate) struct HostInspection {
     pub token_used: bool,
     /// Whether `aside-TOKEN/member` exists in the data directory, for the token that was passed to the inspection.
     pub has_moved_aside_data: bool,
-    pub held: bool,
+    pub blocked: bool,
     pub config: MemberConfig,
     /// The configuration before an unfinished operation restricted the listeners to loopback.
     pub config_before_loopback: Option<MemberConfig>,
@@ -89,7 +89,7 @@ impl HostInspection {
     /// A crash loop counts as running after it ends too. It can end at any moment, which would change the plan between
     /// its review and its start.
     pub fn prior_state(&self) -> PriorState {
-        PriorState::new(self.held, self.running || self.crash_looped)
+        PriorState::new(self.blocked, self.running || self.crash_looped)
     }
 
     /// The configuration with which the member serves clients.
@@ -188,7 +188,7 @@ pub(crate) async fn inspect_for_restore(
         owner: field("owner").to_owned(),
         token_used: fields.contains_key("used"),
         has_moved_aside_data: fields.contains_key("kept"),
-        held: status.held,
+        blocked: status.blocked,
         wal_dir: settings::wal_dir(&config),
         config,
         config_before_loopback,

@@ -80,13 +80,13 @@ impl RestorePlanBuilder<'_> {
     }
 
     pub fn stop_steps(&self) -> Vec<Step> {
-        let hold = self
+        let block = self
             .step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
                 let service = restore.service();
                 restore.lane(
                     service
                         .stop_control_plane(self.token)
-                        .then(service.reversible_hold(restore.inspection.prior_state())),
+                        .then(service.reversible_block(restore.inspection.prior_state())),
                 )
             })
             .with_role(StepRole::Hold);
@@ -98,7 +98,7 @@ impl RestorePlanBuilder<'_> {
                 restore.lane(restore::stop_follower(&self.target, &restore.member_host.member))
             })
         });
-        [hold].into_iter().chain(stop_followers_step).chain([stop]).collect()
+        [block].into_iter().chain(stop_followers_step).chain([stop]).collect()
     }
 
     pub fn swap_data_steps(&self) -> Vec<Step> {
@@ -126,8 +126,8 @@ impl RestorePlanBuilder<'_> {
         );
         steps.push(
             self.step_per_member("start", "Unblock etcd and start all members", |restore| {
-                let undo = [restore.service().hold(), restore.stop(self.stop_timeout_seconds)].concat();
-                restore.lane(ReversibleActions { actions: restore.service().release_hold_and_start(), undo })
+                let undo = [restore.service().block(), restore.stop(self.stop_timeout_seconds)].concat();
+                restore.lane(ReversibleActions { actions: restore.service().unblock_and_start(), undo })
             })
             .with_role(StepRole::Start),
         );

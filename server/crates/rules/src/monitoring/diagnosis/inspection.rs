@@ -17,7 +17,8 @@ pub struct MemberInspection {
     pub disabled: bool,
     pub masked: bool,
     /// The file that keeps etcd from starting, if it exists.
-    pub hold: Option<String>,
+    #[serde(rename = "hold")]
+    pub block_file: Option<String>,
     pub running: Option<EtcdProcess>,
     pub next: Result<NextStartConfig, ConfigError>,
     /// The host's addresses. Empty if they are unknown, or if the host may listen on any address.

@@ -108,7 +108,7 @@ fn repair(kind: Kind, evidence: String, repair: Repair) -> Cause {
 
 fn unit_cause(host: &MemberInspection) -> Option<Cause> {
     let unit = &host.unit;
-    if let Some(file) = &host.hold {
+    if let Some(file) = &host.block_file {
         let advice = "Finish that operation. If it has ended and the member's data is current, remove the file";
         Some(Cause::manual(Kind::Unit, format!("an operation has blocked {unit} with {file}"), advice))
     } else if host.masked {

@@ -22,7 +22,7 @@ fn healthy_host() -> MemberInspection {
         state: SurvivorState::Running,
         disabled: false,
         masked: false,
-        hold: None,
+        block_file: None,
         running: Some(EtcdProcess {
             version,
             settings: settings.clone(),

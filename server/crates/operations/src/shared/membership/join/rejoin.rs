@@ -151,7 +151,7 @@ impl JoinPlan {
             steps.push(add);
             let start = set_aside_on_rollback(&data_dir, &format!("{token}-new"))
                 .then(service.release_fence())
-                .then(ReversibleActions { actions: service.release_hold(), undo: Vec::new() })
+                .then(ReversibleActions { actions: service.unblock(), undo: Vec::new() })
                 .then(service.enable_and_start(false));
             let start = member.with_data_dir_and_wal_wait(start, token);
             steps.push(host_step("start", format!("Start etcd on {}", host.name), start).with_role(StepRole::Start));
