@@ -244,8 +244,8 @@ impl Clusters {
         };
         tx.commit().await?;
 
-        // The last changes before a quiet period still need their key count. And a view from before the reading could come
-        // back, as that of an emptied cluster.
+        // The last changes before a quiet period still need their key count. And a view from before the reading
+        // could come back, as that of an emptied cluster.
         let polled = view.leader_member().and_then(|leader| Some(leader.status.as_ref()?.revision.0));
         let is_complete = reading
             .is_some_and(|read| Some(read.revision) == polled && schedule.reader.has_listed(&read))

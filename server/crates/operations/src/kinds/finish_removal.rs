@@ -119,8 +119,7 @@ fn build_plan(
     let mut retirement = if task.fences_member { retirement.actions_with_fence() } else { retirement.actions() };
     if let Ok(state) = state {
         retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
-        // The unit is now disabled and has no data, so its block would only keep a new member from
-        // starting.
+        // The unit is now disabled and has no data, so its block would only keep a new member from starting.
         retirement.actions.extend(state.blocked.then(|| service().unblock()).into_iter().flatten());
     }
     let retirement = Lane { diagnose: vec![service().log_tail_command()], ..Lane::new(location.clone(), retirement) };

@@ -1,8 +1,8 @@
 //! Moves the data directory, the WAL or both to another disk, one member at a time.
 //!
-//! Each member has three steps: copy, switch and start. It is blocked from the first to the last, so that no step that is
-//! repeated after a power cut finds newer data. A rollback first copies the current data over the old files, because a
-//! member that starts on an outdated log forgets its votes and its writes. If etcd exits for good on the copy, the
+//! Each member has three steps: copy, switch and start. It is blocked from the first to the last, so that no step that
+//! is repeated after a power cut finds newer data. A rollback first copies the current data over the old files, because
+//! a member that starts on an outdated log forgets its votes and its writes. If etcd exits for good on the copy, the
 //! member's three steps are rolled back without the user.
 
 mod access;

@@ -317,6 +317,6 @@ mod tests {
         let undo = |prior| service.reversible_block(prior).undo;
         assert_eq!(undo(PriorState::Running), [service.unblock(), service.start()].concat());
         assert_eq!(undo(PriorState::Stopped), service.unblock());
-        assert_eq!(undo(PriorState::Blocked), [], "another operation's hold stays");
+        assert_eq!(undo(PriorState::Blocked), [], "another operation's block stays");
     }
 }

@@ -111,7 +111,8 @@ impl DataReading {
     }
 }
 
-/// The key count that `reading` needs, if any. It lists only the folders that may be lost, unless a complete one is due.
+/// The key count that `reading` needs, if any. It lists only the folders that may be lost, unless a complete one
+/// is due.
 pub(super) fn key_count(
     known: Option<&ExpectedData>,
     reading: Option<&DataReading>,

@@ -1,6 +1,6 @@
 //! The record of one folder, and the difference between a loss and a queue that drains.
 //!
-//! The sampled keys show when lasting keys disappear. Once half of them are gone, a key count of the folder counts the rest.
+//! The sampled keys show when lasting keys disappear. Once half of them are gone, the folder's keys are counted.
 
 use super::data::{DataReading, KeyTotal, SampledKey};
 use super::key_count::ListedFolder;
@@ -199,7 +199,7 @@ impl Folder {
         }
 
         self.follow_decline(listed.keys, interval);
-        // In a new record, only the keys of the first key count count, and these have not arrived gradually.
+        // In a new record, only the keys of the first key count matter, and these have not arrived gradually.
         let emptying = self
             .emptying(left, interval.lasted)
             .map(|emptying| Emptying { is_queue: emptying.is_queue && !interval.is_new, ..emptying });
