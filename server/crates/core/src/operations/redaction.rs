@@ -328,6 +328,7 @@ mod tests {
             initialized: true,
             paused: false,
             synchronous_mode_strict: false,
+            uses_v2_api: false,
         }];
         let mut warnings = patroni::outage_warnings(&scopes, WriteOutage::Seconds(10));
         warnings.extend(patroni::outage_warnings(&scopes, WriteOutage::Permanent));

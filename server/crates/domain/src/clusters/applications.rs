@@ -1,6 +1,7 @@
 //! An application is an etcd user, a role and a client certificate with one name, and one download that configures its
 //! client.
 
+pub mod list;
 pub mod presets;
 
 use crate::etcd::auth::{CONSOLE_USER, EtcdAccess, EtcdAuth, EtcdPermission, ROOT};

@@ -33,6 +33,9 @@ pub struct PatroniScope {
     /// Whether commits block while there is no synchronous replica.
     #[serde(default)]
     pub synchronous_mode_strict: bool,
+    /// Whether Patroni uses etcd's v2 API, through its `etcd` section.
+    #[serde(default)]
+    pub uses_v2_api: bool,
 }
 
 /// A Patroni cluster with its running nodes.

@@ -43,6 +43,7 @@ impl<'a> ScopeKeys<'a> {
             initialized: self.has(INITIALIZE_KEY),
             paused: is_on(&config["pause"]),
             synchronous_mode_strict: is_synchronous && is_on(&config["synchronous_mode_strict"]),
+            uses_v2_api: false,
         };
 
         let sync = self.json("sync");

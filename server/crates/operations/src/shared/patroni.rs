@@ -153,6 +153,7 @@ pub(crate) fn sample_scope() -> PatroniScope {
         initialized: true,
         paused: false,
         synchronous_mode_strict: false,
+        uses_v2_api: false,
     }
 }
 

@@ -156,6 +156,7 @@ pub(crate) mod tests {
             initialized: true,
             paused: false,
             synchronous_mode_strict: false,
+            uses_v2_api: false,
         }
     }
 

@@ -108,6 +108,7 @@ fn patroni(version: &str) -> Vec<PatroniCluster> {
         initialized: true,
         paused: false,
         synchronous_mode_strict: false,
+        uses_v2_api: false,
     };
     let node = PatroniNode { name: "pg1".into(), version: version.parse().ok(), ..Default::default() };
     vec![PatroniCluster { scope, nodes: vec![node] }]
