@@ -16,7 +16,7 @@ mod value;
 pub use bulk::*;
 pub use differences::{PlanDifferences, PlannedChange};
 pub use edit::*;
-pub use folders::folders_of;
+pub use folders::{all_folders_of, folders_of};
 pub use format::*;
 pub use history::*;
 pub use key::{BadEscape, Key, MAX_KEY_BYTES, is_invisible, show_outer_spaces};
@@ -33,6 +33,8 @@ use serde::{Deserialize, Serialize};
 pub const KUBERNETES_PREFIX: &str = "/registry/";
 /// kube-apiserver writes this key under any `--etcd-prefix`.
 pub const KUBERNETES_COMPACTION_KEY: &[u8] = b"compact_rev_key";
+/// The console's test writes have this prefix.
+pub const CANARY_PREFIX: &str = "quorate/canary/";
 
 pub const MAX_PAGE_SIZE: u32 = 1000;
 

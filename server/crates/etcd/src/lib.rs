@@ -4,6 +4,7 @@
 //! Every call has a deadline. `remote` and `core` set up tunnels, and `core` combines the responses of several members.
 
 mod access;
+mod applications;
 mod auth;
 mod client;
 mod connection;

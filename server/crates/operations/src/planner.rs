@@ -19,6 +19,8 @@ use crate::plan::file_set::KnownGoodSet;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
+use quorate_domain::clusters::applications::list::ApplicationList;
+use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::verdict::{HostMaintenance, MemberVerdict};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
@@ -140,6 +142,16 @@ pub trait ClusterStore: Send + Sync {
     /// The key prefixes of the Patroni clusters that findings know, by the name of their etcd cluster.
     async fn patroni_prefixes(&self, _cluster: &str) -> Result<Vec<String>, StoreError> {
         Ok(Vec::new())
+    }
+
+    /// The applications at the last comparison with the expected state.
+    fn known_applications(&self, _id: &ClusterId) -> ApplicationList {
+        ApplicationList { is_partial: true, ..ApplicationList::default() }
+    }
+
+    /// The keys behind [`Self::known_applications`], by the name of their cluster.
+    async fn known_keys(&self, _cluster: &str) -> Result<KeyOutline, StoreError> {
+        Ok(KeyOutline::default())
     }
 
     async fn baseline(&self, _member: &ClusterMemberRecord, _at: Moment) -> Result<Option<Baseline>, StoreError> {

@@ -1,5 +1,6 @@
 //! The checks and steps that several kinds share.
 
+mod applications;
 pub(crate) mod bulk;
 pub(crate) mod capabilities;
 pub mod certificates;

@@ -12,6 +12,8 @@ use crate::live::intervals_between_checks;
 use crate::permit::{Permit, act};
 use quorate_domain::auth::private::Private;
 use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::applications::list::ApplicationList;
+use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniNode};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
@@ -160,6 +162,16 @@ impl Clusters {
             let read_at = if is_current { self.now() } else { known.read_at };
             Some(Private::new(Some(id.clone()), KnownPatroni { read_at, ..known }))
         })
+    }
+
+    /// The applications at the last comparison, without a request to etcd. The list is partial until the keys were read.
+    pub(crate) fn known_applications(&self, id: &ClusterId) -> ApplicationList {
+        self.expected(id, Expected::applications)
+    }
+
+    /// The keys behind [`Self::known_applications`]. `None` until they were read.
+    pub(crate) fn known_keys(&self, id: &ClusterId) -> Option<KeyOutline> {
+        self.expected(id, |record| record.outline.clone())
     }
 
     /// An operation can end between two polls without a trace in the view.

@@ -6,6 +6,8 @@ use crate::operations::Operations;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
+use quorate_domain::clusters::applications::list::ApplicationList;
+use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::verdict::{HostMaintenance, MemberVerdict};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView};
 use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
@@ -259,6 +261,15 @@ impl ClusterStore for ConsoleInventory {
     async fn patroni_prefixes(&self, cluster: &str) -> Result<Vec<String>, StoreError> {
         let Some(record) = self.0.store.cluster_by_name(cluster).await? else { return Ok(Vec::new()) };
         Ok(self.0.clusters.expected(&record.id, |expected| expected.patroni_prefixes().into_iter().collect()))
+    }
+
+    fn known_applications(&self, id: &ClusterId) -> ApplicationList {
+        self.0.clusters.known_applications(id)
+    }
+
+    async fn known_keys(&self, cluster: &str) -> Result<KeyOutline, StoreError> {
+        let record = self.0.store.cluster_by_name(cluster).await?;
+        Ok(record.and_then(|record| self.0.clusters.known_keys(&record.id)).unwrap_or_default())
     }
 
     async fn baseline(&self, member: &ClusterMemberRecord, at: Moment) -> Result<Option<Baseline>, StoreError> {

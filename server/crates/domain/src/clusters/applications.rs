@@ -2,6 +2,7 @@
 //! client.
 
 pub mod list;
+pub mod outline;
 pub mod presets;
 
 use crate::etcd::auth::{CONSOLE_USER, EtcdAccess, EtcdAuth, EtcdPermission, ROOT};

@@ -132,7 +132,7 @@ impl EtcdPermission {
         }
     }
 
-    fn contains(&self, key: &Key) -> bool {
+    pub(crate) fn contains(&self, key: &Key) -> bool {
         let (first, end) = self.range();
         first == key.0 || (first < key.0 && (end == [0] || key.0 < end))
     }
@@ -176,10 +176,17 @@ impl EtcdAuth {
         others.filter(allows).map(|user| user.name.as_str()).collect()
     }
 
-    /// Whether some user has a permission for `key`. The role `root` does not count.
-    pub fn grants_access_to(&self, key: &Key) -> bool {
-        let roles = self.users.iter().flat_map(|user| &user.roles).filter(|role| *role != ROOT);
-        roles.filter_map(|role| self.role(role)).flat_map(|role| &role.permissions).any(|p| p.contains(key))
+    /// The users that can belong to an application: all but `root` and the console's.
+    pub fn application_users(&self) -> impl Iterator<Item = &EtcdUser> {
+        self.users.iter().filter(|user| {
+            ![ROOT, CONSOLE_USER].contains(&user.name.as_str()) && Some(&user.name) != self.console_user.as_ref()
+        })
+    }
+
+    /// The permissions of [`Self::application_users`]. The role `root` does not count.
+    pub fn application_permissions(&self) -> Vec<EtcdPermission> {
+        let roles = self.application_users().flat_map(|user| &user.roles).filter(|role| *role != ROOT);
+        roles.filter_map(|role| self.role(role)).flat_map(|role| role.permissions.clone()).collect()
     }
 
     /// Checks that a user may have exactly these roles.

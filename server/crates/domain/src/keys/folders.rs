@@ -1,11 +1,15 @@
 //! The folders by which retention and the live comparison count keys.
 
 /// The folders that contain `key`, widest first: the whole keyspace, and its prefixes of one and two segments.
-/// A key without a slash is divided at colons.
 pub fn folders_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::once(&key[..0]).chain(all_folders_of(key).take(2))
+}
+
+/// The named folders of `key` at every level, widest first. A key without a slash is divided at colons.
+pub fn all_folders_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     let separator = if key.contains(&b'/') { b'/' } else { b':' };
     let ends = (1..key.len()).filter(move |&index| key[index] == separator && key[index - 1] != separator);
-    std::iter::once(&key[..0]).chain(ends.take(2).map(|index| &key[..=index]))
+    ends.map(|index| &key[..=index])
 }
 
 #[cfg(test)]

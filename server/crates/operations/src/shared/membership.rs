@@ -29,6 +29,7 @@ use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Step, Warning};
 use quorate_domain::clusters::MemberRole;
 use quorate_domain::clusters::quorum::{MembershipChange, Roster};
+use quorate_domain::keys::CANARY_PREFIX;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// The maximum lag of a learner at promotion, in Raft entries. etcd itself requires only 90% of the leader's log, which
@@ -163,7 +164,7 @@ pub(crate) fn verify_step(target: &ClusterTarget, down: &[String], learners: &[S
     let voters = target.members.iter().filter(|m| serves_reads(&m.name)).cloned().collect();
     let canary = Effect::Canary {
         cluster: ClusterTarget { members: voters, ..target.clone() },
-        key: format!("quorate/canary/{token}"),
+        key: format!("{CANARY_PREFIX}{token}"),
     };
     let actions =
         ReversibleActions { actions: vec![wait_for_agreement(target, down), canary.into()], undo: Vec::new() };

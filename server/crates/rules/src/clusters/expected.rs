@@ -21,6 +21,8 @@ pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
 pub use tolerance::{ExpectedTolerance, ExpectedVoter};
 
 use super::patroni::leases::NodeLeases;
+use quorate_domain::clusters::applications::list::ApplicationList;
+use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::patroni::KnownPatroni;
 use quorate_domain::clusters::{CORRUPT, ClusterView};
 use quorate_domain::keys::Key;
@@ -49,6 +51,8 @@ pub struct Expected {
     /// The prefixes whose keys are never counted.
     pub queues: BTreeSet<Key>,
     pub failure: Option<ComparisonFailure>,
+    /// From the last complete key count. Unlike `data`, it has the queues and the keys with a lease.
+    pub outline: Option<KeyOutline>,
     /// The key prefix of each Patroni cluster that had a leader, and since when it has none.
     pub patroni: BTreeMap<String, Option<Timestamp>>,
     /// By the key prefix of the Patroni cluster.
@@ -181,6 +185,9 @@ impl Expected {
 
         let (data, losses) = data::compare(self.data.as_ref(), reading, &mut self.data_losses, observed.now);
         self.data = data;
+        if let Some(KeyCount { outline, .. }) = reading.complete_key_count() {
+            self.outline = Some(KeyOutline { is_partial: outline.is_partial || reading.is_partial, ..outline.clone() });
+        }
         for (name, folder) in self.data.iter_mut().flat_map(|data| &mut data.folders) {
             if repaired
                 .iter()
@@ -234,7 +241,16 @@ impl Expected {
 
     /// Forgets all that was read from the keys, except for the open losses.
     pub fn forget_keys(&mut self) {
+        self.outline = None;
         (self.data, self.patroni, self.failover, self.known_patroni, self.patroni_leases) = Default::default();
+    }
+
+    pub fn applications(&self) -> ApplicationList {
+        let patroni = self.known_patroni.iter().flat_map(|known| known.clusters.clone()).collect();
+        match &self.outline {
+            Some(outline) => outline.applications(patroni),
+            None => ApplicationList { patroni, is_partial: true, ..ApplicationList::default() },
+        }
     }
 
     /// The keys that the next reading must look up.

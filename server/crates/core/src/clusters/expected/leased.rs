@@ -1,6 +1,7 @@
 //! Remembers the long ranges in which every key has a lease, so that a key count can skip them.
 
 use quorate_domain::Timestamp;
+use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::keys::{Key, folders_of};
 use quorate_etcd::pager::KeyRange;
 use std::collections::VecDeque;
@@ -41,6 +42,13 @@ impl LeasedRanges {
 
     pub fn keys(&self) -> u64 {
         self.runs.iter().map(|run| run.keys).sum()
+    }
+
+    /// Keys that stand for the ranges in an outline: the first of each range, and those that `known` has there.
+    pub fn skipped_keys<'a>(&'a self, known: Option<&'a KeyOutline>) -> Vec<&'a [u8]> {
+        let is_skipped = |key: &&[u8]| self.runs.iter().any(|run| run.first[..] <= **key && **key <= run.last[..]);
+        let known = known.into_iter().flat_map(|outline| &outline.keys).map(Key::as_bytes).filter(is_skipped);
+        known.chain(self.runs.iter().map(|run| run.first.as_slice())).collect()
     }
 
     /// The parts of `prefixes` that are in `readable`, without the leased ranges. All of them are sorted.
@@ -144,6 +152,7 @@ mod tests {
         keys.extend([("/fleet/a".to_owned(), false), ("/sessions/1500".to_owned(), true)]);
         assert_eq!(list(&mut leased, &keys), ["/fleet/a", "/sessions/1250-config", "/sessions/1500"]);
         assert_eq!(list(&mut leased, &keys), ["/fleet/a", "/sessions/1250-config"]);
+        assert_eq!(leased.skipped_keys(None)[0], b"/events/1000");
 
         leased.forget_if_outdated(false, Timestamp(MAX_AGE_MILLIS.cast_signed()));
         assert_eq!(list(&mut leased, &keys).len(), 1003);

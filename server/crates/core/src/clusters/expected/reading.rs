@@ -52,7 +52,10 @@ pub(super) async fn read(
     let is_new_history = expected.data.as_ref().is_none_or(|data| data.is_replaced_in(&reading));
     leased.forget_if_outdated(is_new_history, now);
     let mut patroni = expected.patroni_prefixes();
-    if let Some(key_count) = expected.key_count((is_new_history || !is_key_count_due).then_some(&reading), now) {
+    if let Some(mut key_count) = expected.key_count((is_new_history || !is_key_count_due).then_some(&reading), now) {
+        for key in leased.skipped_keys(expected.outline.as_ref()) {
+            key_count.outline.add(key);
+        }
         reading.key_count = Some(member.list(key_count, readable, leased, &mut patroni).await?);
         // Otherwise a deletion during the key count would replace the sampled keys without a trace.
         member.look_up_sampled_keys(expected, &mut reading).await?;
@@ -151,6 +154,7 @@ impl Member<'_> {
                 patroni.extend(prefix.map(str::to_owned));
 
                 finder.add(&pair.key, pair.lease != 0);
+                key_count.outline.add(&pair.key);
                 if pair.lease == 0 {
                     key_count.add(&sampled_key(pair));
                 }

@@ -6,37 +6,16 @@ use crate::keys::client::KeyClient;
 use crate::keys::etcd_users::etcd_auth_problem;
 use crate::keys::rules::may_access_key;
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::applications::presets::{ApplicationOptions, folder_of, patroni_prefix, presets};
+use quorate_domain::clusters::applications::presets::{ApplicationOptions, patroni_prefix, presets};
 use quorate_domain::clusters::{ClusterRecord, Scheme};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::readiness::StepCode;
 use quorate_domain::{Action, ClusterId};
-use quorate_etcd::{MemberClient, Range, RangeEnd};
 use quorate_rules::clusters::expected::Expected;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::Instant;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// etcd counts the remaining keys for each request, so a large keyspace gets fewer presets.
-const SCAN_TIME: Duration = Duration::from_secs(3);
-const MAX_SCAN_REQUESTS: usize = 100;
-
-/// The first key of each folder, with one request for each. An error only ends the list.
-async fn first_keys(etcd: &MemberClient, patroni: &[Key]) -> Vec<Key> {
-    let (mut keys, mut from, started) = (Vec::new(), Vec::new(), Instant::now());
-    while keys.len() < MAX_SCAN_REQUESTS && started.elapsed() < SCAN_TIME {
-        let range =
-            Range { from, end: RangeEnd::Last, limit: 1, keys_only: true, serializable: true, ..Range::default() };
-        let Some(pair) = etcd.range(&range, REQUEST_TIMEOUT).await.ok().and_then(|mut reply| reply.pairs.pop()) else {
-            break;
-        };
-        let key = Key(pair.key);
-        from = folder_of(&key.0, patroni).and_then(|folder| folder.prefix_end()).unwrap_or_else(|| key.successor()).0;
-        keys.push(key);
-    }
-    keys
-}
 
 #[quorate_macros::boxed_futures]
 impl Keys {
@@ -49,9 +28,13 @@ impl Keys {
         let record = self.clusters.load_cluster_record(permit.cluster()?).await?;
         let client = self.key_client(&record.id).await?;
         let patroni = self.patroni_prefixes(&record.id, &client).await?;
-        let mut keys = first_keys(client.member(), &patroni).await;
-        keys.retain(|key| may_access_key(permit.actor(), Action::ViewKeys, &record.id, key.as_bytes()));
-        Ok(ApplicationOptions { presets: presets(&patroni, &keys, &auth), tls: self.wants_tls(&record).await? })
+
+        let mut prefixes = [patroni.clone(), self.clusters.known_applications(&record.id).kubernetes].concat();
+        prefixes.extend(auth.application_permissions().into_iter().map(|permission| permission.key));
+        let outline = client.member().key_outline(&prefixes, REQUEST_TIMEOUT).await.unwrap_or_default();
+        let mut presets = presets(&patroni, &outline, &auth);
+        presets.retain(|preset| may_access_key(permit.actor(), Action::ViewKeys, &record.id, preset.prefix.as_bytes()));
+        Ok(ApplicationOptions { presets, tls: self.wants_tls(&record).await? })
     }
 
     /// Whether the cluster uses TLS, or is expected to.

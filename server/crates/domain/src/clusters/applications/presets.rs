@@ -1,12 +1,11 @@
-//! The applications that a cluster's keys suggest: Patroni clusters and top-level folders to which no user has access.
+//! The applications that a cluster's keys suggest: Patroni clusters and folders to which no user has access.
 
+use super::outline::KeyOutline;
 use crate::clusters::patroni::PatroniScope;
 use crate::etcd::auth::{CONSOLE_USER, EtcdAuth, ROOT};
 use crate::keys::Key;
 use serde::{Deserialize, Serialize};
 
-/// kube-apiserver needs the role `root`, and cannot send a password.
-const KUBERNETES_FOLDER: &[u8] = b"/registry/";
 /// Leaves room for a number within the limit of a name.
 const MAX_STEM_CHARS: usize = 56;
 
@@ -31,23 +30,14 @@ pub fn patroni_prefix(scope: &PatroniScope) -> Key {
     Key::raw(&format!("{}{}/", scope.namespace, scope.scope))
 }
 
-/// The top-level folder of `key`. A Patroni namespace is no such folder, so its subfolders count instead.
-pub fn folder_of(key: &[u8], patroni: &[Key]) -> Option<Key> {
-    let folders = (1..key.len()).filter(|&end| key[end] == b'/').map(|end| Key(key[..=end].to_vec()));
-    let mut folders = folders.filter(|folder| folder.0.iter().any(|byte| *byte != b'/'));
-    folders.find(|folder| !patroni.iter().any(|scope| scope != folder && folder.is_prefix_of(&scope.0)))
-}
-
-/// `patroni` has the prefix of each Patroni cluster, and `first_keys` has the first key of each folder.
-pub fn presets(patroni: &[Key], first_keys: &[Key], auth: &EtcdAuth) -> Vec<Preset> {
+/// `patroni` has the prefix of each Patroni cluster. Kubernetes gets no preset, because it needs the role `root` and cannot
+/// send a password.
+pub fn presets(patroni: &[Key], outline: &KeyOutline, auth: &EtcdAuth) -> Vec<Preset> {
     let has_writer =
         |prefix: &Key| auth.writers(prefix).iter().any(|name| auth.user(name).is_some_and(|u| !u.is_root()));
     let scopes = patroni.iter().filter(|prefix| !has_writer(prefix));
     let scopes = scopes.map(|prefix| ("Patroni cluster", "patroni-", prefix.clone()));
-
-    let folders = first_keys.iter().filter(|key| !auth.grants_access_to(key));
-    let folders = folders.filter_map(|key| folder_of(key.as_bytes(), patroni));
-    let folders = folders.filter(|folder| !patroni.contains(folder) && folder.as_bytes() != KUBERNETES_FOLDER);
+    let folders = outline.unclaimed(patroni, &auth.application_permissions()).folders.into_iter();
 
     let mut presets: Vec<Preset> = Vec::new();
     for (kind, name_prefix, prefix) in scopes.chain(folders.map(|folder| ("Folder", "", folder))) {
@@ -87,14 +77,22 @@ mod tests {
 
     fn offered(patroni: &[&str], first_keys: &[&str], auth: &EtcdAuth) -> Vec<String> {
         let keys = |texts: &[&str]| texts.iter().map(|text| Key::raw(text)).collect::<Vec<_>>();
-        let presets = presets(&keys(patroni), &keys(first_keys), auth);
+        let outline = KeyOutline { keys: keys(first_keys).into_iter().collect(), is_partial: false };
+        let presets = presets(&keys(patroni), &outline, auth);
         presets.iter().map(|preset| format!("{} {}", preset.name, preset.prefix)).collect()
     }
 
     #[test]
     fn patroni_comes_first_and_no_folder_includes_its_keys() {
-        let keys =
-            ["/billing/a/b", "/loose", "//a", "/registry/pods/a", "/service/pg/config", "/service/web/a", "jobs/1"];
+        let keys = [
+            "/billing/a/b",
+            "/loose",
+            "//a",
+            "/registry/namespaces/kube-system",
+            "/service/pg/config",
+            "/service/web/a",
+            "jobs/1",
+        ];
         assert_eq!(
             offered(&["/service/pg/"], &keys, &EtcdAuth::default()),
             ["patroni-pg /service/pg/", "billing /billing/", "web /service/web/", "jobs jobs/"]

@@ -102,7 +102,7 @@ impl DataReading {
         sampled_keys.iter().filter_map(|sampled_key| self.find(sampled_key)).cloned().collect()
     }
 
-    fn complete_key_count(&self) -> Option<&KeyCount> {
+    pub(super) fn complete_key_count(&self) -> Option<&KeyCount> {
         self.key_count.as_ref().filter(|key_count| key_count.is_complete())
     }
 

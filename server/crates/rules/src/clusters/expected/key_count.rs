@@ -1,6 +1,7 @@
 //! Reduces a listing of keys to a count and a few sampled keys for each folder.
 
 use super::data::SampledKey;
+use quorate_domain::clusters::applications::outline::{KeyOutline, kubernetes_prefix};
 use quorate_domain::keys::{Key, folders_of};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -11,7 +12,6 @@ pub(super) const RECENT_KEYS: usize = 16;
 const SAMPLED_KEYS_PER_FOLDER: usize = 8;
 const MAX_SAMPLED_KEY_BYTES: usize = 1024;
 const SYSTEM_NAMESPACE: &[u8] = b"/kube-system";
-const SYSTEM_NAMESPACE_KEY: &[u8] = b"namespaces/kube-system";
 
 /// The keys without a lease under some prefixes. They need not be listed at one revision.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,6 +19,8 @@ pub struct KeyCount {
     pub(super) prefixes: Vec<Key>,
     /// The number of keys that were listed, with or without a lease.
     pub listed: u64,
+    /// Covers the keys with a lease too.
+    pub outline: KeyOutline,
     pub(super) folders: BTreeMap<Vec<u8>, ListedFolder>,
     /// The most recently changed keys, newest first.
     pub(super) recent: Vec<SampledKey>,
@@ -59,9 +61,7 @@ impl KeyCount {
     /// Counts a key without a lease. Keys must be added in ascending order.
     pub fn add(&mut self, sampled_key: &SampledKey) {
         let key = sampled_key.key.as_bytes();
-        if let Some(prefix) = key.strip_suffix(SYSTEM_NAMESPACE_KEY) {
-            self.kubernetes_prefixes.push(Key(prefix.to_vec()));
-        }
+        self.kubernetes_prefixes.extend(kubernetes_prefix(key));
         if self.queues.iter().any(|queue| queue.is_prefix_of(key)) {
             return;
         }
