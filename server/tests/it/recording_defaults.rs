@@ -50,7 +50,7 @@ async fn caller_can_decline_continuous_backup_or_ask_for_it_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn continuous_backup_is_only_offered_for_kubernetes() {
     let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
-    etcd.client(0).canary_put(b"/registry/namespaces/default", b"k8s", SETTLE_TIMEOUT).await.expect("written");
+    etcd.client(0).canary_put(b"/k8s/prod/namespaces/kube-system", b"k8s", SETTLE_TIMEOUT).await.expect("written");
 
     let (notes, path) = adopt(&admin, &etcd, json!({})).await;
     assert!(notes.contains("stays off, because Kubernetes"), "{notes}");

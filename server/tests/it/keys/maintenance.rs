@@ -22,6 +22,10 @@ async fn prefixes_are_ranked_by_usage_and_bulk_changes_to_kubernetes_keys_get_a_
     assert_eq!(usage["complete"], true);
 
     let id = &fixture.cluster;
+    let registry = fixture.admin.plan("delete_keys", json!({"cluster": id, "prefix": "/"})).await;
+    assert!(!registry.to_string().contains("Kubernetes"), "the folder alone shows no Kubernetes: {registry}");
+
+    fixture.create_key("/registry/namespaces/kube-system", "x").await;
     let copy = |from, to| json!({"cluster": id, "from": id, "prefix": from, "to_prefix": to, "mode": "skip"});
     for (kind, params, expected) in [
         ("delete_keys", json!({"cluster": id, "prefix": "/"}), true),
@@ -98,6 +102,7 @@ async fn soak_a_schedule_defragments_only_above_its_thresholds() {
 async fn deleting_all_kubernetes_objects_needs_an_acceptance() {
     let fixture = ClusterFixture::new(1).await;
     fixture.create_key("/registry/pods/default/web", "x").await;
+    fixture.create_key("/registry/namespaces/kube-system", "x").await;
     let params = |prefix: &str, accept: Value| json!({"cluster": fixture.cluster, "prefix": prefix, "accept": accept});
     let plan = async |prefix, accept| fixture.admin.plan("delete_keys", params(prefix, accept)).await;
     assert!(!plan("/registry/pods/", json!([])).await["checks"].to_string().contains("kubernetes_state"));

@@ -42,7 +42,7 @@ async fn enabling_etcd_authentication_enforces_roles_and_keeps_the_consoles_acce
     let cluster = LabCluster::with_hosts(1, 1).await;
     let etcdctl = format!("etcdctl --endpoints=http://{}:2379", cluster.env.lab.hosts()[0].address);
     let keys =
-        [("/service/pg/config", "{}"), ("/service/pg/members/pg1", r#"{"version":"3.0.2"}"#), ("/registry/a", "x")];
+        [("/service/pg/config", "{}"), ("/service/pg/members/pg1", r#"{"version":"3.0.2"}"#), ("compact_rev_key", "1")];
     cluster.exec(0, &keys.map(|(key, value)| format!("{etcdctl} put {key} '{value}'")).join(" && ")).await;
     let is_connected = "until ss -Htnp state established | grep -q etcdctl; do sleep 0.1; done";
     cluster.exec(0, &format!("systemd-run --quiet --unit=watcher {etcdctl} watch /a; {is_connected}")).await;

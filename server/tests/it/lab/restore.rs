@@ -113,7 +113,7 @@ async fn soak_plans_that_would_break_patroni_or_kubernetes_need_an_acceptance() 
     assert_eq!(failures("restore_in_place", restore.clone()).await, "");
 
     let keys =
-        "for key in config initialize leader; do etcdctl put /service/pg/$key {}; done; etcdctl put /registry/a x";
+        "for key in config initialize leader; do etcdctl put /service/pg/$key {}; done; etcdctl put compact_rev_key 1";
     cluster.exec(0, keys).await;
     assert_eq!(failures("restore_in_place", restore.clone()).await, "bump patroni_outage");
     assert_eq!(failures("uninstall_cluster", json!({})).await, "patroni_outage");
@@ -125,7 +125,7 @@ async fn soak_plans_that_would_break_patroni_or_kubernetes_need_an_acceptance() 
     assert_eq!(failures("restore_in_place", restore.clone()).await, "bump");
     restore["accept"] = json!(["bump"]);
     cluster.run_and_proceed("restore_in_place", restore).await;
-    assert_eq!(cluster.exec(0, "etcdctl get /registry/a").await, "");
+    assert_eq!(cluster.exec(0, "etcdctl get compact_rev_key").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

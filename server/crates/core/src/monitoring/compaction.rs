@@ -3,12 +3,10 @@
 use super::Monitoring;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, KUBERNETES_PREFIX};
 use quorate_domain::monitoring::findings::FindingCode;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::capabilities::capability;
 use quorate_domain::pki::ClusterPki;
-use quorate_etcd::{Range, RangeEnd};
 use quorate_rules::monitoring::findings::{ClusterObservation, Evaluation, disabled_compaction_finding};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -41,19 +39,19 @@ impl Monitoring {
         result
     }
 
+    /// Reads the keys only if the known list of applications does not tell.
     pub(super) async fn serves_kubernetes(&self, record: &ClusterRecord) -> Option<bool> {
-        if record.members.iter().any(|member| member.layout.manager.is_some()) {
+        let known = self.clusters.known_applications(&record.id);
+        if !known.kubernetes.is_empty() || record.members.iter().any(|member| member.layout.manager.is_some()) {
             return Some(true);
         }
-        let client = self.keys.key_client(&record.id).await.ok()?.member().clone();
-        let objects =
-            Range { end: RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes()), ..Range::single(KUBERNETES_PREFIX) };
-        for range in [Range::single(KUBERNETES_COMPACTION_KEY), objects] {
-            let first = Range { limit: 1, keys_only: true, serializable: true, ..range };
-            if !client.range(&first, READ_TIMEOUT).await.ok()?.pairs.is_empty() {
-                return Some(true);
-            }
+        if !known.is_partial {
+            return Some(false);
         }
-        Some(false)
+
+        let client = self.keys.key_client(&record.id).await.ok()?.member().clone();
+        let outline = client.key_outline(&[], READ_TIMEOUT).await.ok()?;
+        let is_found = !outline.kubernetes().is_empty();
+        (is_found || !outline.is_partial).then_some(is_found)
     }
 }

@@ -18,7 +18,7 @@ pub(super) async fn plan(planner: &Planner, mut params: CompactParams) -> Result
     let context = PlanningContext::inspect(planner, &params.cluster).await?;
     let mut plan = build_plan(&context, &mut params)?;
     let leader = space::leader_client(planner, &context).await;
-    plan.checks.extend(space::kubernetes_check(leader.as_ref()).await);
+    plan.checks.extend(space::kubernetes_check(planner, &context, leader.as_ref()).await);
     if let (Some(leader), Some(revision)) = (&leader, params.revision)
         && (revision.0 == 1 || leader.is_compacted_to(revision, space::DEADLINE).await.unwrap_or(false))
     {

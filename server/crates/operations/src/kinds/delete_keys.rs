@@ -8,7 +8,7 @@ use crate::shared::bulk::{self, PrefixScan};
 use crate::shared::membership::load_record;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{DeleteKeysParams, KUBERNETES_PREFIX};
+use quorate_domain::keys::DeleteKeysParams;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::KUBERNETES_STATE;
 
@@ -72,9 +72,9 @@ fn build_plan(
         "Deletes {}. Keys written after revision {revision} are not deleted.",
         bulk::describe_keys(keys, &prefix)
     )));
-    if scan.is_ok_and(|scan| scan.has_kubernetes_keys) {
-        plan.warnings.push(bulk::kubernetes_warning());
-        plan.checks.extend(KUBERNETES_PREFIX.as_bytes().starts_with(&prefix.0).then(|| {
+    if let Ok(scan) = scan {
+        plan.warnings.extend(scan.has_kubernetes_keys.then(bulk::kubernetes_warning));
+        plan.checks.extend(scan.has_all_kubernetes_keys.then(|| {
             KUBERNETES_STATE.failure("", "this deletes every object of a Kubernetes cluster", "Choose a longer prefix")
         }));
     }

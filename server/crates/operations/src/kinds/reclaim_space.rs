@@ -23,7 +23,7 @@ pub(super) async fn plan(planner: &Planner, params: ReclaimSpaceParams) -> Resul
     let mut plan = build_plan(&context, &params, &disks, quota.unwrap_or_else(|| space::configured_quota(&context)))?;
     if quota_if_compacting(&plan).is_some() {
         let leader = space::leader_client(planner, &context).await;
-        plan.checks.extend(space::kubernetes_check(leader.as_ref()).await);
+        plan.checks.extend(space::kubernetes_check(planner, &context, leader.as_ref()).await);
     }
     Ok(plan)
 }

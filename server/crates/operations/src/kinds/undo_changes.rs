@@ -9,7 +9,7 @@ use crate::shared::bulk::{self, MAX_SAMPLE_KEYS, MAX_SCAN_TIME, PROBE_TIMEOUT, R
 use crate::shared::membership::load_record;
 use quorate_domain::backups::continuous::{EarlierState, UndoChangesParams};
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::keys::{KUBERNETES_PREFIX, Key};
+use quorate_domain::keys::Key;
 use quorate_domain::operations::acceptance::EARLIER_BACKUP;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
@@ -35,13 +35,15 @@ struct UndoPreview {
     last_checked_revision: u64,
     /// For each action, the total number of keys and a list of the first few keys.
     actions: BTreeMap<RevertAction, (u64, Vec<Key>)>,
+    /// The prefixes of the Kubernetes clusters.
+    kubernetes: Vec<Key>,
     has_kubernetes_keys: bool,
 }
 
 impl UndoPreview {
     fn add(&mut self, key: &Key, action: RevertAction) {
         self.scanned += 1;
-        self.has_kubernetes_keys |= action.is_write() && key.0.starts_with(KUBERNETES_PREFIX.as_bytes());
+        self.has_kubernetes_keys |= action.is_write() && bulk::is_under(&self.kubernetes, key.as_bytes());
         let (count, sample) = self.actions.entry(action).or_default();
         *count += 1;
         if sample.len() < MAX_SAMPLE_KEYS {
@@ -155,7 +157,9 @@ async fn preview(
     params: &UndoChangesParams,
 ) -> Result<UndoPreview, CallError> {
     let deadline = Instant::now() + MAX_PREVIEW_TIME;
-    let client = planner.any_voter_client(&ClusterTarget::from(record), PROBE_TIMEOUT).await?;
+    let target = ClusterTarget::from(record);
+    let client = planner.any_voter_client(&target, PROBE_TIMEOUT).await?;
+    let kubernetes = planner.kubernetes_prefixes(&target, &client).await;
     let Ok(found) = timeout_at(deadline, find_keys(planner, record, params)).await else {
         return Err("the console is still fetching the history from backup storage; review the plan again".into());
     };
@@ -166,6 +170,7 @@ async fn preview(
         source: changes.source.clone(),
         earlier,
         last_checked_revision: changes.last_checked_revision,
+        kubernetes,
         ..UndoPreview::default()
     };
     let deadline = deadline.min(Instant::now() + MAX_SCAN_TIME);

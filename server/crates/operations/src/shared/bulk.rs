@@ -11,7 +11,7 @@ use crate::planner::Planner;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{ImportAction, ImportMode, KUBERNETES_PREFIX, Key};
+use quorate_domain::keys::{ImportAction, ImportMode, Key};
 use quorate_domain::operations::acceptance::PERMANENT_KEYS;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
@@ -46,6 +46,8 @@ pub(crate) struct PrefixScan {
     /// The first keys in the range.
     pub sample: Vec<Key>,
     pub has_kubernetes_keys: bool,
+    /// Whether the range contains every object of a Kubernetes cluster.
+    pub has_all_kubernetes_keys: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,6 +120,8 @@ impl Planner {
         let mut reader =
             RangeReader::new(vec![(prefix.0.clone(), prefix.prefix_end().map(|end| end.0))], revision, false);
         let (mut scan, mut leases) = (PrefixScan::default(), BTreeSet::new());
+        let kubernetes = self.kubernetes_prefixes(cluster, &client).await;
+        scan.has_all_kubernetes_keys = kubernetes.iter().any(|own| prefix.is_prefix_of(own.as_bytes()));
         let deadline = Instant::now() + MAX_SCAN_TIME;
         while !reader.is_done() && scan.bytes < MAX_SCAN_BYTES && Instant::now() < deadline {
             let page = match reader.fetch_page(&client, REQUEST_TIMEOUT).await {
@@ -136,7 +140,7 @@ impl Planner {
                     continue;
                 }
                 scan.bytes += (pair.key.len() + pair.value.len()) as u64;
-                scan.has_kubernetes_keys |= pair.key.starts_with(KUBERNETES_PREFIX.as_bytes());
+                scan.has_kubernetes_keys |= is_under(&kubernetes, &pair.key);
                 if pair.lease != 0 {
                     leases.insert(pair.lease);
                 }
@@ -220,6 +224,7 @@ impl Planner {
         rules: ImportRules,
     ) -> Result<ImportForecast, CallError> {
         let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
+        let kubernetes = self.kubernetes_prefixes(cluster, &client).await;
         let mut records = RecordBatches::open(self, origin).await?;
         let mut forecast = ImportForecast { records: records.count, ..ImportForecast::default() };
         let deadline = Instant::now() + MAX_SCAN_TIME;
@@ -235,6 +240,7 @@ impl Planner {
                 bytes += (record.key.0.len() + record.value.len()) as u64;
                 forecast.add_record(record, decision);
                 if matches!(decision.action, ImportAction::Add | ImportAction::Change) {
+                    forecast.has_kubernetes_keys |= is_under(&kubernetes, record.key.as_bytes());
                     size.add_write(record.key.0.len(), record.value.len());
                     rollback_size.add_write(record.key.0.len(), decision.current_bytes);
                 }
@@ -298,7 +304,6 @@ impl ImportForecast {
         };
         *counter += 1;
         let is_write = matches!(outcome, ImportAction::Add | ImportAction::Change);
-        self.has_kubernetes_keys |= is_write && record.key.0.starts_with(KUBERNETES_PREFIX.as_bytes());
         if is_write && self.oversize_warning.is_none() {
             self.oversize_warning =
                 oversize_warning(record).map(|reason| record_error_message(record, self.scanned, &reason));
@@ -466,12 +471,16 @@ pub(crate) fn step(key: &str, title: &str, cluster: &ClusterTarget, call: KeysCa
     Step::new(key, title, vec![Lane::new(cluster.location(), actions)])
 }
 
+pub(crate) fn is_under(prefixes: &[Key], key: &[u8]) -> bool {
+    prefixes.iter().any(|prefix| prefix.is_prefix_of(key))
+}
+
 pub(crate) fn kubernetes_warning() -> Warning {
-    Warning::Risk(format!(
-        "This changes Kubernetes objects under {KUBERNETES_PREFIX} directly in etcd, without the validation, admission \
-         control and finalizers of kube-apiserver. It can break the Kubernetes cluster. Use kubectl if you can; \
-         otherwise take a snapshot first."
-    ))
+    Warning::Risk(
+        "This changes Kubernetes objects directly in etcd, without the validation, admission control and finalizers of \
+         kube-apiserver. It can break the Kubernetes cluster. Use kubectl if you can; otherwise take a snapshot first."
+            .into(),
+    )
 }
 
 pub(crate) fn scan_failed_check(reason: &CallError) -> Check {
@@ -523,7 +532,7 @@ mod tests {
             bytes: 20 << 20,
             leases: 1,
             sample: vec![Key::raw("/a"), Key(vec![0xff])],
-            has_kubernetes_keys: false,
+            ..PrefixScan::default()
         };
         let messages: Vec<String> = scan.checks().into_iter().map(|check| check.message).collect();
         let keys = "2 at revision 7; 20 MiB of keys and values, 1 lease attached";

@@ -18,7 +18,7 @@ use quorate_domain::clusters::space::fragmentation;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::format_bytes;
-use quorate_etcd::{MemberClient, Range, RangeEnd};
+use quorate_etcd::MemberClient;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -56,14 +56,12 @@ pub(crate) async fn leader_client(planner: &Planner, context: &PlanningContext) 
     planner.client(&context.target(), member).await.ok()
 }
 
-pub(crate) async fn kubernetes_check(leader: Option<&MemberClient>) -> Option<Check> {
-    let end = RangeEnd::Before(b"/registry0".to_vec());
-    let objects = Range { end, count_only: true, ..Range::single("/registry/") };
-    // kube-apiserver writes this key at each compaction, whatever its `--etcd-prefix`.
-    let marker = Range { count_only: true, ..Range::single("compact_rev_key") };
-    let leader = leader?;
-    let replies = join_all([&objects, &marker].map(|range| leader.range(range, DEADLINE))).await;
-    let found = replies.iter().flatten().any(|reply| reply.count > 0);
+pub(crate) async fn kubernetes_check(
+    planner: &Planner,
+    context: &PlanningContext,
+    leader: Option<&MemberClient>,
+) -> Option<Check> {
+    let found = !planner.kubernetes_prefixes(&context.target(), leader?).await.is_empty();
     let advice = "kube-apiserver compacts etcd every 5 minutes by default. An additional compaction can make its watches and \
                   paginated lists start again";
     found.then(|| Check::new(CheckKind::Kubernetes, "", Verdict::Warn, "Kubernetes manages compaction", advice))

@@ -8,7 +8,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::backups::continuous::DEFAULT_RETENTION_HOURS;
 use quorate_domain::backups::snapshots::{Snapshot, StoragePurpose};
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::keys::KUBERNETES_PREFIX;
+use quorate_domain::clusters::applications::outline::kubernetes_prefix;
 use quorate_domain::operations::OperationKind;
 use quorate_rules::backups::continuous::{DEFAULT_MAX_LOG_MIB, RecorderState, RecordingObstacle};
 use quorate_store::ContinuousBackupRow;
@@ -26,12 +26,10 @@ impl Backups {
         adopted: Option<&str>,
         source: Option<&Snapshot>,
     ) -> Result<Option<RecordingObstacle>, CoreError> {
-        if let Some(source) = source {
-            let folders = self.store.snapshot_folders(&source.id).await?.unwrap_or_default();
-            let has_objects = folders.counts().listed().any(|(folder, _)| folder.0 == KUBERNETES_PREFIX.as_bytes());
-            if has_objects || !source.required_keys.is_empty() {
-                return Ok(Some(RecordingObstacle::Kubernetes));
-            }
+        if let Some(source) = source
+            && self.has_kubernetes(source).await?
+        {
+            return Ok(Some(RecordingObstacle::Kubernetes));
         }
 
         let vault = self.destination(None, None, StoragePurpose::ContinuousBackup).await?.vault.id;
@@ -43,6 +41,21 @@ impl Backups {
         let Some(name) = adopted else { return Ok(None) };
         let cutoff = self.now().plus_millis(-i64::from(DEFAULT_RETENTION_HOURS) * super::upkeep::HOUR_MILLIS);
         Ok(self.store.has_earlier_log(&vault, name, cutoff).await?.then_some(RecordingObstacle::EarlierLog))
+    }
+
+    /// Without its cluster, only the folders of a snapshot are known. One of them must be able to hold `kube-system`.
+    async fn has_kubernetes(&self, snapshot: &Snapshot) -> Result<bool, CoreError> {
+        if !snapshot.required_keys.is_empty() {
+            return Ok(true);
+        }
+        let known = snapshot.cluster.as_ref().and_then(|id| self.clusters.known_keys(id));
+        if let Some(known) = known.filter(|known| !known.keys.is_empty()) {
+            return Ok(!known.kubernetes().is_empty());
+        }
+
+        let folders = self.store.snapshot_folders(&snapshot.id).await?.unwrap_or_default();
+        let mut keys = folders.counts().listed().map(|(folder, _)| [folder.as_bytes(), b"kube-system"].concat());
+        Ok(keys.any(|key| kubernetes_prefix(&key).is_some()))
     }
 
     /// The default settings with their audit entry. The caller stores both with the cluster.

@@ -16,9 +16,8 @@ use quorate_domain::clusters::{
     is_shared_url,
 };
 use quorate_domain::hosts::HostSummary;
-use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, KUBERNETES_PREFIX};
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
-use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList, Range, RangeEnd};
+use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList};
 use quorate_rules::backups::continuous::RecordingObstacle;
 use std::time::Duration;
 
@@ -349,12 +348,6 @@ async fn recording_obstacle(client: &MemberClient) -> Option<RecordingObstacle> 
         return Some(RecordingObstacle::RestrictedUser);
     }
 
-    let objects = Range { end: RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes()), ..Range::single(KUBERNETES_PREFIX) };
-    for range in [Range::single(KUBERNETES_COMPACTION_KEY), objects] {
-        let first = Range { limit: 1, keys_only: true, serializable: true, ..range };
-        if client.range(&first, DEADLINE).await.is_ok_and(|reply| !reply.pairs.is_empty()) {
-            return Some(RecordingObstacle::Kubernetes);
-        }
-    }
-    None
+    let outline = client.key_outline(&[], DEADLINE).await.ok()?;
+    (!outline.kubernetes().is_empty()).then_some(RecordingObstacle::Kubernetes)
 }
