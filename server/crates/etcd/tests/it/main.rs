@@ -1,6 +1,7 @@
 //! The client against real etcd processes.
 
 mod access;
+mod applications;
 mod auto_tls;
 mod content;
 mod etcd;

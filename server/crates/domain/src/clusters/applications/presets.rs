@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Leaves room for a number within the limit of a name.
 const MAX_STEM_CHARS: usize = 56;
+const MAX_FOLDERS: usize = 100;
 
 /// The values that the form for a new application offers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +38,7 @@ pub fn presets(patroni: &[Key], outline: &KeyOutline, auth: &EtcdAuth) -> Vec<Pr
         |prefix: &Key| auth.writers(prefix).iter().any(|name| auth.user(name).is_some_and(|u| !u.is_root()));
     let scopes = patroni.iter().filter(|prefix| !has_writer(prefix));
     let scopes = scopes.map(|prefix| ("Patroni cluster", "patroni-", prefix.clone()));
-    let folders = outline.unclaimed(patroni, &auth.application_permissions()).folders.into_iter();
+    let folders = outline.unclaimed(patroni, &auth.application_permissions()).folders.into_iter().take(MAX_FOLDERS);
 
     let mut presets: Vec<Preset> = Vec::new();
     for (kind, name_prefix, prefix) in scopes.chain(folders.map(|folder| ("Folder", "", folder))) {
