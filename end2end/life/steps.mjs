@@ -52,7 +52,8 @@ async function changeCa({ cluster, model, client }, kind) {
 
 async function toggleAuthentication(life) {
   const enabled = !life.model.data.authentication;
-  await life.cluster.operate("set_authentication", { enabled });
+  // The application gets its first user only afterwards, so that the operation also has to create root.
+  await life.cluster.operate("set_authentication", { enabled, ignore_client_checks: !life.model.data.passwords.app });
   life.model.setAuthentication(enabled);
   await setUsers(life);
 }

@@ -151,7 +151,10 @@ async fn plain_cluster_gets_presets_a_ca_and_replaceable_passwords() {
     let billing = json!({"name": "billing", "prefixes": ["/billing/"]});
     let lost = Unpacked::new(&add(api, id, billing).await.assert_success());
     assert_eq!(presets().await, ["/service/web/"]);
-    api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
+    let plan = api.plan("set_authentication", json!({"cluster": id, "enabled": true})).await;
+    let check = plan["checks"].find_by("name", "folder_login");
+    assert!(check["verdict"] == "fail" && check["answer"].expect_str().ends_with(": /service/web/"), "{check}");
+    api.run("set_authentication", json!({"cluster": id, "enabled": true, "ignore_client_checks": true})).await;
     lost.assert_can_write("/billing/a");
     let new = Unpacked::new(&api.post(&format!("/clusters/{id}/applications/billing/credentials"), json!({})).await);
     new.assert_can_write("/billing/a");

@@ -2,7 +2,8 @@
 
 use crate::support::{Api, App, assert_contains_all};
 use quorate_domain::Role;
-use quorate_testkit::etcd::EtcdCluster;
+use quorate_etcd::etcd_client::PutOptions;
+use quorate_testkit::etcd::{CALL_TIMEOUT, ETCD_3_5, EtcdCluster};
 use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, SECRET_ACCESS_KEY, Server};
 use quorate_testkit::until::until;
@@ -67,6 +68,47 @@ async fn soak_backups_and_a_drill_start_with_one_call_each_and_authentication_is
     app.clock.advance(1000);
     api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
     wait_for_status(&api, &id, "authentication", "done").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_folder_without_a_user_and_the_v2_api_keep_their_steps_open_and_fail_checks() {
+    let flags = ["--enable-v2".to_owned()];
+    let (app, etcd) = tokio::join!(App::with_users(), EtcdCluster::start_with_flags(ETCD_3_5, 1, &flags));
+    let client = etcd.client(0);
+    let put = client.call(CALL_TIMEOUT, async |etcd| {
+        let lease = etcd.lease_client().grant(600, None).await?.id();
+        etcd.kv_client().put("/apps/billing/lock", "x", Some(PutOptions::new().with_lease(lease))).await?;
+        Ok(etcd.kv_client().put("/apps/orders/1", "x", None).await?)
+    });
+    put.await.expect("written");
+    let api = app.api_as(Role::Admin, true).await;
+    let id = api.adopt("orders", etcd.member(0).client_url(), Value::Null).await;
+    let add = async |name: &str| {
+        let request = json!({"name": name, "client": "grpc", "prefixes": [format!("/apps/{name}/")]});
+        api.post(&format!("/clusters/{id}/applications"), request).await
+    };
+    let mut params = json!({"cluster": id, "enabled": true});
+
+    add("orders").await;
+    until(Duration::from_secs(60), "the other folder is reported", async || {
+        step(&api, &id, "applications").await["detail"].expect_str().contains("1 folder without a user")
+    })
+    .await;
+    let plan = api.plan("set_authentication", params.clone()).await;
+    for name in ["folder_login", "open_v2_api"] {
+        assert_eq!(plan["checks"].find_by("name", name)["verdict"], "fail", "{name}");
+    }
+
+    add("billing").await;
+    wait_for_status(&api, &id, "applications", "done").await;
+    params["accept"] = json!(["open_v2_api"]);
+    app.clock.advance(1000);
+    api.run("set_authentication", params).await;
+    until(Duration::from_secs(60), "only the v2 keys are open", async || {
+        let step = step(&api, &id, "authentication").await;
+        step["status"] == "open" && step["detail"].expect_str().starts_with("enable-v2 is on")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -146,7 +146,7 @@ async fn verify_auth_then_disable(cluster: &LabCluster, operation: &str) {
     cluster.env.app.wait_done(operation, TIMEOUT).await;
     cluster.wait_healthy(3).await;
     assert!(!cluster.can_write("", "/anonymous").await);
-    cluster.assert_console_can_write(&format!("/after/{operation}")).await;
+    cluster.assert_console_can_write(&format!("/after-{operation}")).await;
     cluster.run(OPERATION_KIND, cluster.auth_params(false)).await;
     assert!(cluster.can_write("", "/anonymous").await);
 }

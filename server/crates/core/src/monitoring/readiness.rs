@@ -4,6 +4,7 @@ use super::Monitoring;
 use crate::backups::snapshots::{BackupReadiness, next_run};
 use crate::error::CoreError;
 use crate::permit::{Permit, act};
+use futures::future::join_all;
 use quorate_domain::auth::private::Private;
 use quorate_domain::clusters::applications::Application;
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
@@ -86,7 +87,7 @@ impl Monitoring {
         let list = |(record, settings): (&ClusterRecord, &FindingSettings)| {
             let id = &record.id;
             let (view, patroni) = (self.clusters.latest_view(id).ok()?, self.clusters.known_patroni(id));
-            let patroni = patroni.map(Private::for_console);
+            let (patroni, outline) = (patroni.map(Private::for_console), self.clusters.known_keys(id));
             let ((facts, health), (has_auto_reclaim, default_storage)) = (backups.get(id)?, stored.get(id)?);
             let probed = probes.get(id).map(|probe| probe.probed).unwrap_or_default();
             let users = probes.get(id).and_then(|probe| probe.users.as_ref());
@@ -106,6 +107,7 @@ impl Monitoring {
                 applications: applications.get(id).map(Vec::as_slice).unwrap_or_default(),
                 etcd_users: users.map(|(auth, at)| (&**auth, *at)),
                 patroni: patroni.as_ref().map(|known| known.clusters.as_slice()),
+                outline: outline.as_ref(),
                 probed: Probed {
                     compacts: self.compacts(&view).or(probed.compacts),
                     listens_only_with_tls: self.listens_only_with_tls(&view).or(probed.listens_only_with_tls),
@@ -168,6 +170,7 @@ impl Monitoring {
         {
             self.record_etcd_auth(&record.id, auth, at);
         }
+        let has_open_v2_api = self.has_open_v2_api(&record.id).await;
         let serves_kubernetes = self.serves_kubernetes(record).await;
         if let Some(is_kubernetes) = serves_kubernetes {
             self.record_compaction(record, is_kubernetes);
@@ -179,6 +182,7 @@ impl Monitoring {
             probed.listens_only_with_tls = only_tls.or(probed.listens_only_with_tls);
             probed.serves_kubernetes = serves_kubernetes.or(probed.serves_kubernetes);
             if has_authentication.is_some() {
+                probed.has_open_v2_api = has_open_v2_api;
                 (probed.has_authentication, *read_at) = (has_authentication, at);
             }
         });
@@ -191,6 +195,12 @@ impl Monitoring {
             probe.probed.has_authentication = Some(auth.enabled);
             probe.users = Some((Arc::new(auth), at));
         });
+    }
+
+    async fn has_open_v2_api(&self, cluster: &ClusterId) -> bool {
+        let clients = self.live().map(|live| live.voter_clients(cluster)).unwrap_or_default();
+        let probes: Vec<_> = clients.iter().map(|client| client.has_open_v2_api(READ_TIMEOUT)).collect();
+        join_all(probes).await.contains(&true)
     }
 
     async fn etcd_users(&self, cluster: &ClusterId) -> Option<EtcdAuth> {

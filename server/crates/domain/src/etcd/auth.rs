@@ -177,13 +177,18 @@ impl EtcdAuth {
     }
 
     /// The users that can belong to an application: all but `root` and the console's.
-    pub fn application_users(&self) -> impl Iterator<Item = &EtcdUser> {
+    fn application_users(&self) -> impl Iterator<Item = &EtcdUser> {
         self.users.iter().filter(|user| {
             ![ROOT, CONSOLE_USER].contains(&user.name.as_str()) && Some(&user.name) != self.console_user.as_ref()
         })
     }
 
-    /// The permissions of [`Self::application_users`]. The role `root` does not count.
+    /// Whether a user other than `root` and the console's has access to all keys through the role `root`.
+    pub fn has_application_with_root_role(&self) -> bool {
+        self.application_users().any(EtcdUser::is_root)
+    }
+
+    /// The permissions of all users but `root` and the console's. The role `root` does not count.
     pub fn application_permissions(&self) -> Vec<EtcdPermission> {
         let roles = self.application_users().flat_map(|user| &user.roles).filter(|role| *role != ROOT);
         roles.filter_map(|role| self.role(role)).flat_map(|role| role.permissions.clone()).collect()

@@ -58,6 +58,8 @@ checks! {
         BROKEN_PATRONI_LOGIN = client_check();
     ClientLogin = "client_login", "client login",
         BROKEN_CLIENT_LOGIN = client_check();
+    FolderLogin = "folder_login", "folder login" in "etcd-users#clients-that-lose-access",
+        BROKEN_FOLDER_LOGIN = client_check();
     Kubernetes = "kubernetes", "kubernetes",
         BROKEN_KUBERNETES = client_check();
     V2Data = "v2_data", "v2 data",
@@ -102,6 +104,8 @@ checks! {
             "Accept that these clients lose their endpoint");
     KubernetesState = "kubernetes_state", "kubernetes state",
         KUBERNETES_STATE = listed(&[Kind::DeleteKeys], "Accept that Kubernetes loses all objects");
+    OpenV2Api = "open_v2_api", "open v2 API" in "etcd-users#the-v2-api",
+        OPEN_V2_API = listed(&[Kind::SetAuthentication], "Accept that the v2 keys stay open");
     AuthBypass = "auth_bypass", "auth bypass",
         AUTH_BYPASS = listed(&[Kind::UpgradeCluster, Kind::DowngradeCluster], "Accept the authentication bypass");
     Mount = "mount", "mount" in "reboots#checks",

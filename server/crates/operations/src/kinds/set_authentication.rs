@@ -60,7 +60,7 @@ async fn read_auth_facts(planner: &Planner, context: &PlanningContext, enabling:
     if !enabling {
         return Ok(AuthFacts { auth, ..AuthFacts::default() });
     }
-    let clients = DetectedClients::read(planner, context, &client).await;
+    let clients = DetectedClients::read(planner, context, &client, &auth).await;
     let has_http_members = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
     let withholds_password = has_http_members && client.endpoint().access.has_tls();
     let login = client.login_user().map(str::to_owned);
@@ -149,6 +149,7 @@ fn add_enable_steps(plan: &mut Plan, context: &PlanningContext, facts: &AuthFact
     let uses_tls = target.members.iter().any(|member| member.client_url.starts_with("https:"));
     let client_checks = clients.checks(auth, context.version(), uses_tls).into_iter();
     plan.checks.extend(client_checks.map(|check| BROKEN_CLIENTS.apply(check, params.ignore_client_checks)));
+    plan.checks.extend(clients.open_v2_check());
     plan.warnings.push(Warning::Declared(clients.access_warning(auth, uses_tls)));
     if uses_tls {
         plan.notes.push(
@@ -259,7 +260,11 @@ pub(crate) mod tests {
         let nodes = vec![PatroniNode { name: "pg1".into(), version: "4.1.5".parse().ok(), ..PatroniNode::default() }];
         let mut facts = AuthFacts::default();
         facts.auth.users.push(EtcdUser { name: "patroni".into(), roles: vec![ROOT.into()] });
-        facts.clients.patroni.push(PatroniCluster { scope: crate::shared::patroni::sample_scope(), nodes });
+        facts
+            .clients
+            .applications
+            .patroni
+            .push(PatroniCluster { scope: crate::shared::patroni::sample_scope(), nodes });
         let (cluster, token) = (context.record.id.clone(), "t-1".into());
         let params = AuthenticationParams { cluster, enabled: true, ignore_client_checks: false, token };
 

@@ -6,6 +6,7 @@ mod tests;
 
 use quorate_domain::backups::snapshots::{BackupFacts, BackupHealth, NewSchedule, Snapshot};
 use quorate_domain::clusters::applications::Application;
+use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::clusters::{ClusterRecord, ClusterView, HealthLevel};
 use quorate_domain::etcd::auth::EtcdAuth;
@@ -40,6 +41,8 @@ pub struct Probed {
     pub listens_only_with_tls: Option<bool>,
     pub serves_kubernetes: Option<bool>,
     pub has_authentication: Option<bool>,
+    /// Whether a member serves v2 keys without a login.
+    pub has_open_v2_api: bool,
 }
 
 /// What the console already knows about a cluster.
@@ -67,6 +70,8 @@ pub struct ReadinessFacts<'a> {
     pub etcd_users: Option<(&'a EtcdAuth, Timestamp)>,
     /// `None` if the keys were never read.
     pub patroni: Option<&'a [PatroniCluster]>,
+    /// The keys that show the other applications; `None` if they were never read.
+    pub outline: Option<&'a KeyOutline>,
     pub probed: Probed,
     pub has_auto_reclaim: bool,
     /// Whether the finding `release_list_outdated` holds.

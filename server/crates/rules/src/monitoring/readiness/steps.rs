@@ -5,9 +5,10 @@ use crate::clusters::patroni::etcd_requires_login_for_lease_renewal;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{BackupFacts, BackupHealth, Schedule, SnapshotState};
 use quorate_domain::clusters::applications::Application;
-use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniNode};
+use quorate_domain::clusters::applications::outline::v3_prefixes;
+use quorate_domain::clusters::patroni::{PATRONI_UPGRADE_ADVICE, PatroniCluster, PatroniNode};
 use quorate_domain::clusters::{Manager, MemberView, Scheme, is_local_url};
-use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, ROOT};
+use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdPermission, ROOT};
 use quorate_domain::etcd::version::{IssueSeverity, RELEASE_DATA_DATE, Version};
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::FindingCode;
@@ -26,6 +27,10 @@ use quorate_domain::plural::pluralize;
 
 const AUTHENTICATION_UNKNOWN: &str = "The console has not read the state of authentication yet.";
 const PATRONI_UNKNOWN: &str = "The console has not read the keys in which Patroni registers its nodes.";
+const KEYS_UNKNOWN: &str = "The console has not read the keys that show the applications yet.";
+const V2_PATRONI_NEEDS_NO_LOGIN: &str = "Patroni uses the v2 API, which needs no etcd user.";
+const OPEN_V2_KEYS: &str = "enable-v2 is on, and authentication does not cover the v2 API. Every client that can connect may \
+                            read and change the v2 keys. Move their clients to v3, then turn off enable-v2.";
 const KUBERNETES_USES_CERTIFICATES: &str = "Kubernetes is the client, and its certificate gives it access.";
 /// An application is dated before etcd has its user.
 const USER_CREATION_MILLIS: i64 = 60_000;
@@ -161,16 +166,47 @@ impl ReadinessFacts<'_> {
     }
 
     fn serves_kubernetes(&self) -> bool {
-        self.manager().is_some() || self.probed.serves_kubernetes == Some(true)
+        self.manager().is_some()
+            || self.probed.serves_kubernetes == Some(true)
+            || self.outline.is_some_and(|outline| !outline.kubernetes().is_empty())
     }
 
     fn nodes(&self) -> impl Iterator<Item = &PatroniNode> {
         self.patroni.into_iter().flatten().flat_map(|cluster| &cluster.nodes)
     }
 
+    /// The Patroni clusters that must log in. Those on the v2 API need not.
+    fn v3_patroni(&self) -> impl Iterator<Item = &PatroniCluster> {
+        self.patroni.into_iter().flatten().filter(|cluster| !cluster.scope.uses_v2_api)
+    }
+
+    fn v3_nodes(&self) -> impl Iterator<Item = &PatroniNode> {
+        self.v3_patroni().flat_map(|cluster| &cluster.nodes)
+    }
+
+    fn has_only_v2_patroni(&self) -> bool {
+        self.patroni.is_some_and(|clusters| !clusters.is_empty()) && self.v3_patroni().next().is_none()
+    }
+
+    /// The number of folders in use, apart from those of Patroni and Kubernetes, that `permissions` do not cover.
+    fn folders_outside(&self, permissions: &[EtcdPermission]) -> usize {
+        let patroni = v3_prefixes(self.patroni.unwrap_or_default());
+        self.outline.map_or(0, |outline| outline.unclaimed(&patroni, permissions).folders.len())
+    }
+
+    fn folders_without_user(&self) -> usize {
+        let auth = self.etcd_users.map(|(auth, _)| auth);
+        if auth.is_some_and(|auth| auth.has_application_with_root_role()) {
+            return 0;
+        }
+        let mut permissions = auth.map(|auth| auth.application_permissions()).unwrap_or_default();
+        permissions.extend(self.current_applications().into_iter().flat_map(Application::permissions));
+        self.folders_outside(&permissions)
+    }
+
     /// The oldest Patroni that cannot log in to a current etcd release.
     fn outdated_patroni(&self) -> Option<Version> {
-        self.nodes().filter(|node| node.skips_login()).filter_map(|node| node.version).min()
+        self.v3_nodes().filter(|node| node.skips_login()).filter_map(|node| node.version).min()
     }
 
     pub(super) fn upgrade_would_lock_out_patroni(&self) -> bool {
@@ -186,7 +222,11 @@ impl ReadinessFacts<'_> {
 
     /// kubeadm and the distributions set etcd up without users.
     fn has_only_kubernetes_clients(&self) -> bool {
-        self.serves_kubernetes() && self.has_tls() && self.nodes().next().is_none() && self.applications.is_empty()
+        self.serves_kubernetes()
+            && self.has_tls()
+            && self.nodes().next().is_none()
+            && self.applications.is_empty()
+            && self.folders_outside(&[]) == 0
     }
 
     /// The applications, without those whose user was deleted outside the console.
@@ -430,30 +470,36 @@ fn applications(facts: &ReadinessFacts<'_>) -> Verdict {
         let writers = facts.etcd_users.map(|(auth, _)| auth.writers(prefix)).unwrap_or_default();
         current.iter().any(|application| application.covers(prefix)) || writers.iter().any(|name| others.contains(name))
     };
-    let prefixes = facts.patroni.into_iter().flatten().map(|cluster| Key::raw(cluster.scope.prefix().as_str()));
+    let prefixes = facts.v3_patroni().map(|cluster| Key::raw(cluster.scope.prefix().as_str()));
     let (missing, users) = (prefixes.filter(|prefix| !has_user(prefix)).count(), current.len() + others.len());
-    if missing == 0 && users > 0 {
+    let folders = facts.folders_without_user();
+    if missing + folders == 0 && users > 0 {
         let certificates = (is_before_tls && !others.is_empty()).then_some(
             "For TLS, a user that was not added as an application needs a certificate from the Security tab.",
         );
-        return match facts.patroni {
+        return match facts.patroni.and(facts.outline) {
             Some(_) => verdict(Done, format!("etcd has {} for applications.", pluralize(users as u64, "user")))
                 .and(certificates),
-            None => verdict(Unknown, PATRONI_UNKNOWN).with(StepAction::AddApplication),
+            None => verdict(Unknown, KEYS_UNKNOWN).with(StepAction::AddApplication),
         };
     }
 
     if !needs_tls && !facts.wants_authentication() {
         return verdict(NotApplicable, "Users have no effect without authentication.");
     }
-    let patroni =
-        (missing > 0).then(|| format!("Found {} without a user.", pluralize(missing as u64, "Patroni cluster")));
+    if !needs_tls && folders == 0 && facts.has_only_v2_patroni() && !facts.serves_kubernetes() {
+        return verdict(NotApplicable, V2_PATRONI_NEEDS_NO_LOGIN);
+    }
+    let found = |count: usize, noun: &str| {
+        (count > 0).then(|| format!("Found {} without a user.", pluralize(count as u64, noun)))
+    };
     let when = match needs_tls {
         true => "Install the downloads later, during the move to TLS, so that each client restarts once.",
         false => "Install each download, and restart its client.",
     };
     verdict(Open, "Give each application a user and a certificate.")
-        .and(patroni)
+        .and(found(missing, "Patroni cluster"))
+        .and(found(folders, "folder"))
         .and(Some(when))
         .and(facts.restart_needs())
         .with(StepAction::AddApplication)
@@ -487,6 +533,9 @@ fn client_versions(facts: &ReadinessFacts<'_>) -> Verdict {
     if clusters.is_empty() {
         return verdict(NotApplicable, "No Patroni cluster was found. Other clients report no version.");
     }
+    if facts.has_only_v2_patroni() {
+        return verdict(NotApplicable, V2_PATRONI_NEEDS_NO_LOGIN);
+    }
 
     if let Some(version) = facts.outdated_patroni() {
         if !facts.wants_authentication() {
@@ -496,8 +545,8 @@ fn client_versions(facts: &ReadinessFacts<'_>) -> Verdict {
         return verdict(Open, detail).by_hand(StepCode::ClientVersions.manual_section());
     }
     // `None` sorts first.
-    match facts.nodes().map(|node| node.version).min().flatten() {
-        Some(version) if clusters.iter().all(|cluster| !cluster.nodes.is_empty()) => verdict(
+    match facts.v3_nodes().map(|node| node.version).min().flatten() {
+        Some(version) if facts.v3_patroni().all(|cluster| !cluster.nodes.is_empty()) => verdict(
             Done,
             format!("All running nodes have Patroni {version} or later. Other clients report no version."),
         ),
@@ -508,6 +557,7 @@ fn client_versions(facts: &ReadinessFacts<'_>) -> Verdict {
 
 fn authentication(facts: &ReadinessFacts<'_>) -> Verdict {
     match facts.probed.has_authentication {
+        Some(true) if facts.probed.has_open_v2_api => verdict(Open, OPEN_V2_KEYS).by_hand("etcd-users#the-v2-api"),
         Some(true) => verdict(Done, "Clients must log in."),
         _ if facts.has_only_kubernetes_clients() => verdict(NotApplicable, KUBERNETES_USES_CERTIFICATES),
         None => verdict(Unknown, AUTHENTICATION_UNKNOWN),
@@ -518,7 +568,8 @@ fn authentication(facts: &ReadinessFacts<'_>) -> Verdict {
                 ignore_client_checks: false,
                 token: String::new(),
             });
-            let found = verdict(Open, "Every client that can connect may read and change all keys.");
+            let found = verdict(Open, "Every client that can connect may read and change all keys.")
+                .and(facts.probed.has_open_v2_api.then_some("The v2 keys stay open until you turn off enable-v2."));
             facts.offer(found, StepCode::Authentication, "Enable authentication", &params)
         }
     }

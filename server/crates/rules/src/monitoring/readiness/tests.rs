@@ -37,6 +37,7 @@ struct World {
     applications: Vec<Application>,
     etcd_users: Option<(EtcdAuth, Timestamp)>,
     patroni: Option<Vec<PatroniCluster>>,
+    outline: KeyOutline,
     probed: Probed,
     has_auto_reclaim: bool,
     is_release_list_outdated: bool,
@@ -139,6 +140,7 @@ impl World {
             applications: Vec::new(),
             etcd_users: None,
             patroni: Some(patroni("3.0.2")),
+            outline: KeyOutline::default(),
             probed: Probed {
                 compacts: Some(false),
                 serves_kubernetes: Some(false),
@@ -167,6 +169,7 @@ impl World {
             applications: &self.applications,
             etcd_users: self.etcd_users.as_ref().map(|(auth, at)| (auth, *at)),
             patroni: self.patroni.as_deref(),
+            outline: Some(&self.outline),
             probed: self.probed,
             has_auto_reclaim: self.has_auto_reclaim,
             is_release_list_outdated: self.is_release_list_outdated,
@@ -365,6 +368,42 @@ fn each_patroni_cluster_needs_an_application() {
     assert_eq!(world.step(S::Tls).action, None);
     world.applications.push(application("/service/"));
     assert_eq!(world.status(S::Applications), Done);
+}
+
+#[test]
+fn each_folder_in_use_needs_a_user() {
+    let mut world = World::adopted().with(&[S::Applications]);
+    world.outline.keys.extend(["/billing/1", "/flag", "/orders/1", "/service/pg/config"].map(Key::raw));
+    world.applications.push(application("/orders/"));
+    let step = world.step(S::Applications);
+    assert!(step.status == Open && step.detail.contains("Found 1 folder without a user."), "{step:?}");
+
+    world.applications.push(application("/billing/"));
+    assert_eq!(world.status(S::Applications), Done);
+}
+
+#[test]
+fn service_registry_is_not_kubernetes_and_a_folder_next_to_kubernetes_needs_a_user() {
+    let statuses = |keys: &[&str]| {
+        let mut world = World { patroni: Some(Vec::new()), ..World::adopted().with(&[S::Tls]) };
+        world.outline.keys.extend(keys.iter().map(|key| Key::raw(key)));
+        [S::Compaction, S::Applications].map(|code| world.status(code))
+    };
+    assert_eq!(statuses(&["/registry/web/1"]), [Open, Open]);
+    assert_eq!(statuses(&["/k8s/namespaces/kube-system"]), [Done, NotApplicable]);
+    assert_eq!(statuses(&["/k8s/namespaces/kube-system", "/billing/1"]), [Done, Open]);
+}
+
+#[test]
+fn v2_api_needs_no_user_and_keeps_authentication_open() {
+    let mut world = World::adopted().with(&[S::Tls]);
+    world.patroni.iter_mut().flatten().for_each(|cluster| cluster.scope.uses_v2_api = true);
+    world.probed.has_open_v2_api = true;
+    assert_eq!([S::Applications, S::ClientVersions].map(|code| world.status(code)), [NotApplicable; 2]);
+
+    let step = world.with(&[S::Authentication]).step(S::Authentication);
+    assert!(step.status == Open && step.detail.contains("turn off enable-v2"), "{step:?}");
+    assert!(matches!(step.action, Some(StepAction::Manual { .. })), "{step:?}");
 }
 
 #[test]
