@@ -7,7 +7,7 @@ import { logIn, open, shotsWideAndNarrow } from "./steps";
 const base64 = (text: string) => Buffer.from(text).toString("base64");
 
 test("the primary buttons add an application for Patroni and for each folder", async ({ page, console: server, expectedTrouble }, info) => {
-  // A name that is taken is refused.
+  // A name that is taken is refused, and so is a folder without a type of client.
   expectedTrouble.push(...refusal(422, "/rpc/add_application"));
   const etcd = await startEtcd({ flags: ["--unsafe-no-fsync"] });
   let cluster: string | undefined;
@@ -50,6 +50,9 @@ test("the primary buttons add an application for Patroni and for each folder", a
     await form.getByLabel("Key prefixes").fill(" /billing/ \n\n");
     await form.getByLabel("Use TLS").uncheck();
     await form.locator(".button-primary").click();
+    await expect(form).toContainText("Choose the type of client");
+    await form.getByLabel("Client", { exact: true }).selectOption("etcdctl or gRPC library");
+    await form.locator(".button-primary").click();
     const first = await download("Application added", "billing", "etcdctl.env");
     expect(first).toContain(`ETCDCTL_ENDPOINTS=${etcd.client}`);
     await expect(panel("Application added").locator(".button-primary")).toHaveText("Back to overview");
@@ -81,7 +84,7 @@ test("removing a cluster without a snapshot needs the accepted loss of its CA ke
     await server.api.run("adopt_cluster", { name: "unsaved", endpoint: etcd.client, daily_backup: false });
     ({ id: cluster } = await server.api.healthy("unsaved", 1));
     // The first application creates the CA.
-    await server.api.post(`/clusters/${cluster}/applications`, { name: "app", prefixes: ["/app/"] });
+    await server.api.post(`/clusters/${cluster}/applications`, { name: "app", prefixes: ["/app/"], client: "grpc" });
     await logIn(page, server.logins.admin);
     await open(page, `/clusters/${cluster}/maintenance`);
     await page.getByRole("button", { name: "Remove from console…" }).click();

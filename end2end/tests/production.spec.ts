@@ -189,6 +189,7 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
     const forPatroni = await user.download(`patroni-${SCOPE}.tar.gz`);
     await user.press("Add next application");
     await expect(page.getByLabel("Key prefixes")).toHaveValue("/billing/");
+    await page.getByLabel("Client", { exact: true }).selectOption("etcdctl or gRPC library");
     await user.press("Add application");
     const forBilling = await user.download("billing.tar.gz");
     await user.press("Back to overview");

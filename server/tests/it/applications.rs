@@ -79,9 +79,11 @@ async fn download_works_before_and_after_authentication_and_only_for_its_prefixe
     let RawCredentials { ca, certificate, key, .. } = etcd.credentials();
     let credentials = json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()});
     let id = api.adopt("orders", etcd.process_mut().client_url(), credentials).await;
-    let request = json!({"name": "billing", "prefixes": ["/billing/", "/shared/"]});
+    let request = json!({"name": "billing", "prefixes": ["/billing/", "/shared/"], "client": "grpc"});
 
-    add(&api, &id, json!({"name": "x", "prefixes": ["/x/"], "tls": false})).await.assert_invalid("tls");
+    add(&api, &id, json!({"name": "x", "prefixes": ["/x/"], "client": "grpc", "tls": false}))
+        .await
+        .assert_invalid("tls");
     let without_ca_key = Unpacked::new(&add(&api, &id, request).await.assert_status(StatusCode::CREATED));
     assert!(without_ca_key.read("README.txt").contains("with the Common Name billing"));
     assert!(without_ca_key.read("ca.crt") == ca && !without_ca_key.path("client.key").exists());
@@ -90,8 +92,8 @@ async fn download_works_before_and_after_authentication_and_only_for_its_prefixe
     api.try_put(&format!("/clusters/{id}/ca"), own_ca).await.assert_success();
     let billing =
         Unpacked::new(&api.post(&format!("/clusters/{id}/applications/billing/credentials"), json!({})).await);
-    let patroni =
-        Unpacked::new(&add(&api, &id, json!({"name": "pg", "prefixes": ["/service/pg/"]})).await.assert_success());
+    let patroni = json!({"name": "pg", "prefixes": ["/service/pg/"], "client": "patroni"});
+    let patroni = Unpacked::new(&add(&api, &id, patroni).await.assert_success());
     let mode = |file| fs::metadata(patroni.path(file)).expect("a file").permissions().mode() & 0o777;
     assert_eq!(["client.key", "etcdctl.env", "patroni.yml"].map(mode), [0o600; 3]);
     assert_eq!(quorate_pki::inspect(&patroni.read("client.crt")).expect("a certificate").common_name, "");
@@ -138,6 +140,7 @@ async fn plain_cluster_gets_presets_a_ca_and_replaceable_passwords() {
     let harmless = app.api_as(Role::Admin, false).await;
     add(&harmless, id, patroni.clone()).await.assert_status(StatusCode::FORBIDDEN);
     add(api, id, json!({"name": "pg", "prefixes": [""]})).await.assert_invalid("prefixes");
+    add(api, id, json!({"name": "web", "prefixes": ["/service/web/"]})).await.assert_invalid("client");
     let download = Unpacked::new(&add(api, id, patroni.clone()).await.assert_success());
     assert_contains_all(&download.read("patroni.yml"), &["protocol: https", "username: \"pg\""]);
     assert!(download.read("README.txt").contains("waits at Close plain HTTP"));
@@ -148,7 +151,7 @@ async fn plain_cluster_gets_presets_a_ca_and_replaceable_passwords() {
     api.try_put(&format!("/clusters/{id}/ca"), other).await.assert_invalid("certificate");
 
     api.try_put(&format!("/clusters/{id}/finding-settings"), json!({"not_needed": ["tls"]})).await.assert_success();
-    let billing = json!({"name": "billing", "prefixes": ["/billing/"]});
+    let billing = json!({"name": "billing", "prefixes": ["/billing/"], "client": "grpc"});
     let lost = Unpacked::new(&add(api, id, billing).await.assert_success());
     assert_eq!(presets().await, ["/service/web/"]);
     let plan = api.plan("set_authentication", json!({"cluster": id, "enabled": true})).await;
@@ -193,8 +196,8 @@ async fn only_the_certificates_of_the_remaining_ca_are_listed_after_a_rotation()
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_attempt_is_repeated_without_its_leftovers() {
     let ClusterFixture { app, cluster: id, admin: api, .. } = &ClusterFixture::new(1).await;
-    let request = json!({"name": "app", "prefixes": ["/new/"], "tls": false});
-    let first = json!({"name": "app", "prefixes": ["/old/"], "tls": false});
+    let request = json!({"name": "app", "prefixes": ["/new/"], "client": "grpc", "tls": false});
+    let first = json!({"name": "app", "prefixes": ["/old/"], "client": "grpc", "tls": false});
     add(api, id, first).await.assert_success();
 
     // The state after a crash between the last request to etcd and the last commit.
@@ -222,7 +225,7 @@ async fn no_ca_is_generated_while_the_peers_use_another() {
     tx.set_cluster_members(&record.id, &record.members).await.expect("written");
     tx.commit().await.expect("committed");
 
-    let request = json!({"name": "app", "prefixes": ["/app/"]});
+    let request = json!({"name": "app", "prefixes": ["/app/"], "client": "grpc"});
     let refusal = add(api, id, request.clone()).await.assert_status(StatusCode::CONFLICT);
     assert_contains_all(&refusal.to_string(), &["Import that CA"]);
 
@@ -241,7 +244,7 @@ async fn ca_of_the_downloads_returns_when_a_plain_cluster_is_adopted_again() {
     etcd.client(0).call(CALL_TIMEOUT, put).await.expect("written");
     let fixture = ClusterFixture::with_cluster(etcd, Value::Null).await;
     let (api, removed) = (&fixture.admin, &fixture.cluster);
-    let request = json!({"name": "app", "prefixes": ["/app/"]});
+    let request = json!({"name": "app", "prefixes": ["/app/"], "client": "grpc"});
     let download = Unpacked::new(&add(api, removed, request).await.assert_success());
     fixture.take_snapshot().await;
 

@@ -335,7 +335,8 @@ impl Scenario {
         {
             self.call(route, "", json!({"prefix": prefix})).await;
         }
-        self.call("add_application", "", json!({"name": "hr", "prefixes": ["/payroll/"], "tls": false})).await;
+        let application = json!({"name": "hr", "prefixes": ["/payroll/"], "client": "grpc", "tls": false});
+        self.call("add_application", "", application).await;
         self.call("replace_application_credentials", "hr", json!({})).await;
         self.call("put_etcd_role", "x", json!({"permissions": [{"key": "/payroll/", "access": "read"}]})).await;
         self.call("put_etcd_user", "x", json!({"password": crate::support::PASSWORD, "roles": ["x"]})).await;

@@ -75,8 +75,8 @@ async fn required_input_gives_every_object_the_preselected_values() {
         ),
         (
             "POST /clusters/{id}/applications",
-            json!({"name": "billing", "prefixes": ["/billing/"]}),
-            json!({"/application/tls": true, "/application/client": "grpc"}),
+            json!({"name": "billing", "prefixes": ["/billing/"], "client": "grpc"}),
+            json!({"/application/tls": true}),
         ),
         ("POST /clusters/{id}/snapshots", json!({}), json!({"/vault": vault})),
         ("POST /console/backups", json!({}), json!({"/vault": vault})),

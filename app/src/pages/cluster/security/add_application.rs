@@ -75,6 +75,7 @@ fn application_form(
         let chosen = presets.iter().find(|preset| preset.name == chosen);
         name.set(chosen.map(|preset| preset.name.clone()).unwrap_or_default());
         prefixes.set(chosen.map(|preset| preset.prefix.to_string()).unwrap_or_default());
+        client.set(String::new());
     });
 
     let (tls, task) = (RwSignal::new(tls), RequestTask::new());
@@ -91,12 +92,12 @@ fn application_form(
     });
 
     let kinds = ClientKind::ALL.map(|kind| (kind.label().to_owned(), kind.label().to_owned()));
-    let kinds: Vec<_> = [(String::new(), "Detect from the prefixes".to_owned())].into_iter().chain(kinds).collect();
+    let kinds: Vec<_> = [(String::new(), "Choose a type".to_owned())].into_iter().chain(kinds).collect();
     let fields = view! {
         {preset_field}
         <Field label="Name" name="application_name" value=name error=task.field_error("name") hint="The name of the etcd user, the role and the certificate."/>
         <TextArea label="Key prefixes" name="application_prefixes" value=prefixes rows=3 placeholder="/orders/" error=task.field_error("prefixes") hint="One per line. The application can read and write every key that starts with one of them."/>
-        <Select label="Client" name="application_client" value=client options=kinds error=task.field_error("tls") hint="Detection chooses Patroni for the keys of Patroni, and otherwise gRPC."/>
+        <Select label="Client" name="application_client" value=client options=kinds error=task.field_error("client") hint="Required, except for the keys of a Patroni cluster. Clients that send JSON over HTTP use the gateway."/>
         {is_plain.then(|| tls_field(tls))}
     };
     form(task, submit, fields.into_any(), submit_button("Add application", task))

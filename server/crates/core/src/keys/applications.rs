@@ -7,10 +7,13 @@ use super::client::KeyClient;
 use super::etcd_users::{EtcdAuthChange, etcd_auth_problem, random_password};
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
+use crate::context::require_started;
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
 use quorate_domain::audit::AuditOutcome;
+use quorate_domain::clusters::applications::list::ApplicationList;
+use quorate_domain::clusters::applications::presets::patroni_prefix;
 use quorate_domain::clusters::applications::{
     Application, ApplicationDownload, ClientKind, NewApplication, NewApplicationCredentials,
 };
@@ -76,7 +79,7 @@ impl Keys {
     /// Creates a user, a role and a certificate, and the cluster's CA if TLS is not enabled yet.
     ///
     /// # Errors
-    /// As [`Self::etcd_auth`]; `Reauthenticate`; `Invalid` at `name`, `prefixes` or `tls`.
+    /// As [`Self::etcd_auth`]; `Reauthenticate`; `Invalid` at `name`, `prefixes`, `client` or `tls`.
     pub async fn add_application(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -119,7 +122,11 @@ impl Keys {
         let tls = check_tls(record, request.tls.unwrap_or(self.wants_tls(record).await?))?;
         let kind = match request.client {
             Some(kind) => kind,
-            None => ClientKind::detect(&request.prefixes, &self.patroni_prefixes(&record.id, &client).await?),
+            None => {
+                let patroni = self.read_application_list(&record.id).await?.patroni;
+                let patroni: Vec<_> = patroni.iter().map(|cluster| patroni_prefix(&cluster.scope)).collect();
+                ClientKind::detect(&request.prefixes, &patroni)?
+            }
         };
         let NewApplication { name, prefixes, .. } = request;
         let application = Application { name, client: kind, prefixes, tls, issued_at: self.now() };
@@ -254,6 +261,10 @@ impl Keys {
         // Continuous backup cannot see a password in etcd's API.
         self.backups.request_base_snapshot(&record.id);
         Ok(credentials.download)
+    }
+
+    async fn read_application_list(&self, cluster: &ClusterId) -> Result<ApplicationList, CoreError> {
+        Ok(require_started(&self.planner)?.applications(cluster).await)
     }
 
     async fn application(&self, cluster: &ClusterId, name: &str) -> Result<Option<Application>, CoreError> {

@@ -12,7 +12,6 @@ use crate::{Problem, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const MAX_PREFIXES: usize = 50;
-const PATRONI_DEFAULT_NAMESPACE: &[u8] = b"/service/";
 
 /// How an application talks to etcd, which decides the form of its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,14 +37,16 @@ impl ClientKind {
         }
     }
 
-    /// The client that probably uses `prefixes`. `patroni` has the prefix of each Patroni cluster.
-    pub fn detect(prefixes: &[Key], patroni: &[Key]) -> Self {
-        let is_patroni = |prefix: &Key| {
-            // A new Patroni cluster has no keys yet.
-            prefix.0.starts_with(PATRONI_DEFAULT_NAMESPACE)
-                || patroni.iter().any(|scope| prefix.is_prefix_of(&scope.0) || scope.is_prefix_of(&prefix.0))
-        };
-        if prefixes.iter().any(is_patroni) { Self::Patroni } else { Self::Grpc }
+    /// The client that the keys below `prefixes` prove. A wrong guess would show only when authentication is enabled.
+    ///
+    /// # Errors
+    /// `Invalid` at `client`, unless each prefix is within one of `patroni`, the prefixes of the Patroni clusters.
+    pub fn detect(prefixes: &[Key], patroni: &[Key]) -> Result<Self, Problem> {
+        let is_patroni = |prefix: &Key| patroni.iter().any(|scope| scope.is_prefix_of(&prefix.0));
+        prefixes.iter().all(is_patroni).then_some(Self::Patroni).ok_or_else(|| {
+            let reason = "Choose the type of client: Patroni, gRPC or JSON gateway. The keys do not show it";
+            Problem::field("client", reason)
+        })
     }
 }
 
@@ -100,8 +101,7 @@ pub struct NewApplication {
     pub name: String,
     /// The key prefixes that the application can read and write. A prefix must not be empty.
     pub prefixes: Vec<Key>,
-    /// The type of client. The default is `patroni` for the keys of a Patroni cluster and below `/service/`, and
-    /// otherwise `grpc`.
+    /// The type of client. It is required, unless each prefix belongs to a Patroni cluster that has keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<ClientKind>,
     /// Whether the download has HTTPS endpoints and a certificate. The default is true, unless the cluster uses plain
@@ -231,9 +231,11 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_patroni_select_the_patroni_client() {
-        let detect = |prefix| ClientKind::detect(&keys(&["/other/", prefix]), &keys(&["/db/pg/"]));
-        assert_eq!(["/db/", "/db/pg/", "/db/pg/1/", "/service/new/"].map(detect), [ClientKind::Patroni; 4]);
-        assert_eq!(["/db/pg2/", "/services/"].map(detect), [ClientKind::Grpc; 2]);
+    fn only_the_keys_of_patroni_prove_a_client() {
+        let detect = |prefixes: &[&str]| ClientKind::detect(&keys(prefixes), &keys(&["/service/pg/"])).ok();
+        assert_eq!(detect(&["/service/pg/", "/service/pg/1/"]), Some(ClientKind::Patroni));
+        for prefix in ["/", "/service/", "/service/pg2/", "/apisix/"] {
+            assert_eq!((detect(&[prefix]), detect(&["/service/pg/", prefix])), (None, None), "{prefix}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use crate::lab::cluster::LabCluster;
 use serde_json::json;
 
 async fn add_application(cluster: &LabCluster, name: &str) -> Unpacked {
-    let request = json!({"name": name, "prefixes": [format!("/{name}/")]});
+    let request = json!({"name": name, "prefixes": [format!("/{name}/")], "client": "grpc"});
     Unpacked::new(&cluster.env.app.post(&format!("/clusters/{}/applications", cluster.id), request).await)
 }
 
