@@ -16,12 +16,12 @@ use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
-/// A download that was unpacked into a temporary directory instead of `/etc/etcd-client`.
+/// A download that its own commands have installed under a strict umask, in a temporary directory instead of `/etc`.
 pub(crate) struct Unpacked {
     root: TempDir,
     name: String,
@@ -32,13 +32,17 @@ impl Unpacked {
         let root = tempfile::tempdir().expect("directory");
         let archive = root.path().join(download["file_name"].expect_str());
         fs::write(&archive, STANDARD.decode(download["archive"].expect_str()).expect("Base64")).expect("written");
-        let status = Command::new("tar").arg("-xzf").arg(archive).current_dir(root.path()).status();
-        assert!(status.expect("tar").success());
+        let owner = root.path().metadata().expect("directory").uid().to_string();
+        let commands = download["install_commands"].expect_str().replace("/etc/etcd-client", "etcd-client");
+        let commands = commands.replace("APPLICATION_USER:", &owner).replace("postgres:", &owner);
+        let script = format!("umask 077\n{commands}");
+        let status = Command::new("/bin/sh").args(["-ec", &script]).current_dir(root.path()).status();
+        assert!(status.expect("sh").success(), "{commands}");
         Self { root, name: download["application"]["name"].expect_str().to_owned() }
     }
 
     fn path(&self, file: &str) -> PathBuf {
-        self.root.path().join(&self.name).join(file)
+        self.root.path().join("etcd-client").join(&self.name).join(file)
     }
 
     pub(crate) fn read(&self, file: &str) -> String {
@@ -51,7 +55,7 @@ impl Unpacked {
 
     /// Returns the output and the errors of `etcdctl put`.
     pub(crate) fn put(&self, key: &str) -> String {
-        let settings = self.read("etcdctl.env").replace("/etc/etcd-client", self.root.path().to_str().expect("UTF-8"));
+        let settings = self.read("etcdctl.env").replace("/etc/", &format!("{}/", self.root.path().display()));
         let mut command = Command::new("/bin/sh");
         command.env_clear().args(["-c", &format!("{settings}\"$0\" put \"$1\" x 2>&1")]);
         let output = command.arg(etcd_binary(VERSION).with_file_name("etcdctl")).arg(key).output().expect("etcdctl");
@@ -96,6 +100,7 @@ async fn download_works_before_and_after_authentication_and_only_for_its_prefixe
     let patroni = Unpacked::new(&add(&api, &id, patroni).await.assert_success());
     let mode = |file| fs::metadata(patroni.path(file)).expect("a file").permissions().mode() & 0o777;
     assert_eq!(["client.key", "etcdctl.env", "patroni.yml"].map(mode), [0o600; 3]);
+    assert_eq!(["..", "."].map(mode), [0o755; 2]);
     assert_eq!(quorate_pki::inspect(&patroni.read("client.crt")).expect("a certificate").common_name, "");
     billing.assert_can_write("/billing/a");
 

@@ -93,7 +93,7 @@ impl Download<'_> {
         let owner = if self.is_patroni() { "postgres" } else { "APPLICATION_USER" };
         let (archive, directory) = (self.file_name(), self.directory());
         format!(
-            "mkdir -p {CLIENT_DIRECTORY}\ntar -xzf {archive} -C {CLIENT_DIRECTORY}\nchown -R {owner}: {directory}\n"
+            "mkdir -p -m 755 {CLIENT_DIRECTORY}\ntar -xzpf {archive} -C {CLIENT_DIRECTORY}\nchown -R {owner}: {directory}\n"
         )
     }
 
