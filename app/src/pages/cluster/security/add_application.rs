@@ -106,10 +106,8 @@ fn application_form(
 /// For a cluster that uses plain HTTP.
 pub(super) fn tls_field(tls: RwSignal<bool>) -> AnyView {
     let hint = move || match tls.get() {
-        true => {
-            "The download works only once you enable TLS. The application then restarts once for TLS and authentication."
-        }
-        false => "The download works now. Its password crosses the network unencrypted.",
+        true => "The download works only once you enable TLS. Patroni and gRPC clients then restart only once.",
+        false => "The password crosses the network unencrypted, and many libraries accept it only with authentication.",
     };
     view! {
         <div class="field">

@@ -9,12 +9,49 @@ use crate::live::ClusterSignal;
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::clusters::Scheme;
-use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, CLIENT_DIRECTORY, Connection, KEY_FILE, endpoints};
+use quorate_domain::clusters::connect::{
+    CA_FILE, CERTIFICATE_CONDITION, CERTIFICATE_FILE, CLIENT_DIRECTORY, Connection, KEY_FILE, PASSWORD_ORDER, endpoints,
+};
 use quorate_domain::pki::{ClientCertificate, ClusterPki, NewClientCertificate};
 
 const ETCDCTL: &str = "etcdctl";
 const PATRONI: &str = "Patroni";
+const PATRONI_V2: &str = "Patroni (v2 API)";
 const KUBE_APISERVER: &str = "kube-apiserver";
+
+fn advice(client: &str, user_in_certificate: bool) -> String {
+    match client {
+        PATRONI => {
+            "Put this section into the configuration of each node. With an etcd user, replace PASSWORD. Patroni's \
+             certificate must have no Common Name. If the nodes have an etcd section instead of etcd3, choose \
+             Patroni (v2 API)."
+                .to_owned()
+        }
+        PATRONI_V2 => "Replace the etcd section of each node with this one. The v2 API has its own users: if the old \
+             section has a username and password, keep them."
+            .to_owned(),
+        KUBE_APISERVER => "Add these flags. In a Pod manifest, leave out the quotes and backslashes. kube-apiserver \
+             cannot send a password: with authentication, it needs client-cert-auth on the members, and a certificate \
+             for a user with the role root."
+            .to_owned(),
+        _ if user_in_certificate => format!(
+            "Run these commands in your shell, or give a gRPC library the same settings. The certificate authenticates \
+             the etcd user without a password. {CERTIFICATE_CONDITION}"
+        ),
+        _ => format!(
+            "Run these commands in your shell, or give a gRPC library the same settings. With an etcd user, replace \
+             PASSWORD. {PASSWORD_ORDER}"
+        ),
+    }
+}
+
+/// If the console has no CA and needs no certificate, other clients need none either.
+fn omitted_files(pki: Option<&ClusterPki>) -> &'static [&'static str] {
+    match pki {
+        Some(ClusterPki { current: None, next: None, console: None, .. }) => &[CERTIFICATE_FILE, KEY_FILE],
+        _ => &[],
+    }
+}
 
 pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_admin: bool) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
@@ -26,31 +63,20 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
     let can_issue = memo(move || is_admin && tls.get() && has_ca());
     // etcd's JSON gateway, which Patroni uses, refuses a certificate with a Common Name while authentication is
     // enabled.
-    let user_in_certificate = memo(move || can_issue.get() && client.with(|client| client != PATRONI));
+    let user_in_certificate =
+        memo(move || can_issue.get() && client.with(|client| ![PATRONI, PATRONI_V2].contains(&client.as_str())));
     let configuration = memo(move || {
         let (user, directory, (_, endpoints)) = (user.get(), directory.get(), tls_and_endpoints.get());
         let login = (!user.trim().is_empty() && !user_in_certificate.get()).then(|| (user.trim(), "PASSWORD"));
-        let connection = Connection { endpoints: &endpoints, directory: directory.trim(), login, omitted_files: &[] };
+        let omitted_files = pki.with(|pki| omitted_files(pki.as_ref()));
+        let connection = Connection { endpoints: &endpoints, directory: directory.trim(), login, omitted_files };
         match client.get().as_str() {
             PATRONI => connection.patroni(),
+            PATRONI_V2 => connection.patroni_v2(),
             KUBE_APISERVER => connection.kube_apiserver_flags(),
             _ => connection.etcdctl(),
         }
     });
-    let advice = move || match (client.get().as_str(), user_in_certificate.get()) {
-        (PATRONI, _) => {
-            "Put this section into the configuration of each node. With an etcd user, replace PASSWORD. Patroni's \
-             certificate must have no Common Name."
-        }
-        (KUBE_APISERVER, _) => {
-            "Add these flags. kube-apiserver cannot send a password: with authentication, it needs a \
-             certificate for a user with the role root."
-        }
-        (_, true) => {
-            "Run these commands in your shell. The certificate authenticates the etcd user without a password."
-        }
-        (_, false) => "Run these commands in your shell. With an etcd user, replace PASSWORD.",
-    };
 
     let (task, issued) = (RequestTask::new(), RwSignal::new(None));
     let submit = Callback::new(move |()| {
@@ -68,9 +94,9 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
         });
     });
     let options: Vec<_> =
-        [ETCDCTL, PATRONI, KUBE_APISERVER].map(|client| (client.to_owned(), client.to_owned())).into();
+        [ETCDCTL, PATRONI, PATRONI_V2, KUBE_APISERVER].map(|client| (client.to_owned(), client.to_owned())).into();
     let directory_field = move || {
-        view! { <Field label="Certificate directory" name="connect_directory" mono=true value=directory hint="On the client's host."/> }.boxed()
+        view! { <Field label="Certificate directory" name="connect_directory" mono=true value=directory hint="Save the files there on the client's host. Only the client's user should be able to read the key."/> }.boxed()
     };
     let name_field = move || {
         view! { <Field label="Certificate name" name="connect_name" value=name error=task.field_error("name") hint="Use the same name again to renew a certificate."/> }.boxed()
@@ -92,7 +118,7 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, is_a
             <h2>"Connect"</h2>
             {form(task, submit, fields.into_any(), buttons.into_any())}
             <div role="status">{move || issued.get().map(|(request, certificate)| download_links(&request, &certificate))}</div>
-            <p class="muted">{move || advice()}</p>
+            <p class="muted">{move || advice(&client.get(), user_in_certificate.get())}</p>
             {move || view! { <CopyBox text=configuration.get() label="Configuration"/> }.boxed()}
         </section>
     }
@@ -124,6 +150,12 @@ pub(super) fn download_links(request: &NewClientCertificate, issued: &ClientCert
 mod tests {
     use super::*;
     use crate::sample;
+
+    #[test]
+    fn snippets_name_a_client_certificate_only_if_one_may_be_needed() {
+        assert_eq!(omitted_files(Some(&ClusterPki::default())), [CERTIFICATE_FILE, KEY_FILE]);
+        assert!(omitted_files(None).is_empty());
+    }
 
     #[test]
     fn endpoints_have_the_given_scheme_and_a_routable_address() {

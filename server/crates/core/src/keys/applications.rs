@@ -19,6 +19,7 @@ use quorate_domain::clusters::applications::{
 };
 use quorate_domain::clusters::connect::endpoints;
 use quorate_domain::clusters::{ClusterRecord, Scheme};
+use quorate_domain::etcd::auth::EtcdAuth;
 use quorate_domain::{ClusterId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient};
 use quorate_pki::inspect;
@@ -140,7 +141,7 @@ impl Keys {
         draft.clone().write(&mut tx, self.now()).await?;
         tx.commit().await?;
 
-        let result = self.provision(actor, record, &client, &application, is_retry).await;
+        let result = self.provision(actor, record, &client, &application, &auth, is_retry).await;
         if result.is_err() {
             self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
         }
@@ -154,13 +155,14 @@ impl Keys {
         record: &ClusterRecord,
         client: &KeyClient,
         application: &Application,
+        auth: &EtcdAuth,
         is_retry: bool,
     ) -> Result<ApplicationDownload, CoreError> {
         let (etcd, name) = (client.member(), application.name.as_str());
         if is_retry {
             delete_from_etcd(etcd, name).await.map_err(|error| etcd_auth_problem(client, error))?;
         }
-        let error = match self.prepare_credentials(actor, record, application).await {
+        let error = match self.prepare_credentials(actor, record, application, auth).await {
             Err(error) => error,
             Ok(credentials) => match create_in_etcd(etcd, application, &credentials.password).await {
                 Ok(true) => return self.commit_credentials(actor, record, credentials).await,
@@ -204,7 +206,7 @@ impl Keys {
             return Err(CoreError::conflict(format!("Cannot replace the password of {name}: the console uses it")));
         }
 
-        let credentials = self.prepare_credentials(actor, record, &application).await?;
+        let credentials = self.prepare_credentials(actor, record, &application, &auth).await?;
         let draft = AuditDraft::by(actor, "application.credentials", &record.name).detail(name);
         self.audit.record(draft.clone()).await?;
         if let Err(error) = client.member().set_password(name, &credentials.password).await {
@@ -224,17 +226,22 @@ impl Keys {
         actor: &Actor,
         record: &ClusterRecord,
         application: &Application,
+        auth: &EtcdAuth,
     ) -> Result<Credentials, CoreError> {
         let (scheme, tls) = if application.tls {
             (Scheme::Https, self.pki.application_tls_files(actor, record, application).await?)
         } else {
             (Scheme::Http, TlsFiles::default())
         };
+        let uses_v2_api = application.client == ClientKind::Patroni
+            && application.uses_v2_api(&self.read_application_list(&record.id).await?.all());
         let (view, password) = (self.clusters.latest_view(&record.id)?, random_password());
         let download = archive::pack(&Download {
             application,
             cluster_name: &record.name,
             serves_tls: record.scheme == Scheme::Https,
+            has_authentication: auth.enabled,
+            uses_v2_api,
             endpoints: &endpoints(&view, scheme),
             password: password.expose_secret(),
             tls: &tls,

@@ -9,6 +9,7 @@ use crate::etcd::auth::{CONSOLE_USER, EtcdAccess, EtcdAuth, EtcdPermission, ROOT
 use crate::keys::{Key, is_invisible};
 use crate::names::check_name;
 use crate::{Problem, Timestamp};
+use list::{ApplicationKind, ListedApplication};
 use serde::{Deserialize, Serialize};
 
 const MAX_PREFIXES: usize = 50;
@@ -70,6 +71,13 @@ impl Application {
     /// Whether the application can read and write all keys with this prefix.
     pub fn covers(&self, prefix: &Key) -> bool {
         self.prefixes.iter().any(|own| own.is_prefix_of(prefix.as_bytes()))
+    }
+
+    /// Whether the application's Patroni keys are all in the v2 store. A move to v3 leaves old v2 keys behind.
+    pub fn uses_v2_api(&self, listed: &[ListedApplication]) -> bool {
+        let is_own = |prefix: &Key| self.covers(prefix) || self.prefixes.iter().any(|own| prefix.is_prefix_of(&own.0));
+        let has = |kind| listed.iter().any(|one| one.kind == kind && is_own(&one.prefix));
+        has(ApplicationKind::PatroniV2) && !has(ApplicationKind::Patroni)
     }
 
     pub fn permissions(&self) -> Vec<EtcdPermission> {
@@ -228,6 +236,25 @@ mod tests {
             assert!(refusal(name, Vec::new(), true).contains("reserved"));
         }
         assert!(refusal("../app", Vec::new(), false).contains("letters"));
+    }
+
+    fn application() -> Application {
+        Application {
+            name: "app".into(),
+            client: ClientKind::Patroni,
+            prefixes: keys(&["/service/pg/"]),
+            tls: true,
+            issued_at: Timestamp(0),
+        }
+    }
+
+    #[test]
+    fn patroni_uses_the_v2_api_if_only_that_has_its_keys() {
+        let listed = |kind, prefix: &str| ListedApplication { kind, prefix: Key::raw(prefix) };
+        let v2 = listed(ApplicationKind::PatroniV2, "/service/pg/");
+        assert!(application().uses_v2_api(&[v2.clone(), listed(ApplicationKind::Patroni, "/service/other/")]));
+        assert!(!application().uses_v2_api(&[v2, listed(ApplicationKind::Patroni, "/service/pg/")]));
+        assert!(!application().uses_v2_api(&[listed(ApplicationKind::PatroniV2, "/service/other/")]));
     }
 
     #[test]

@@ -13,6 +13,15 @@ pub const CERTIFICATE_FILE: &str = "client.crt";
 /// File name of the client's private key.
 pub const KEY_FILE: &str = "client.key";
 
+/// How to start a library that has only a password. No configuration works both before and after authentication.
+pub const PASSWORD_ORDER: &str = "Many libraries fail with \"authentication is not enabled\" if they get a password too \
+    early. Run such a library without the user and password until authentication is enabled. Then add both and restart \
+    the application at once, because its requests fail from that moment until the restart.";
+/// `trusted-ca-file` alone makes etcd require a certificate, but not read its Common Name.
+pub const CERTIFICATE_CONDITION: &str = "A certificate logs in only if the members have client-cert-auth, which the \
+    console sets when it sets up TLS. On an adopted cluster without that setting, the client also needs the user and \
+    password.";
+
 /// The voters' client URLs with `scheme`, because members advertise `http` until `enable_tls` has finished.
 pub fn endpoints(view: &ClusterView, scheme: Scheme) -> Vec<String> {
     let endpoint = |member: &MemberView| {
@@ -46,7 +55,16 @@ impl Connection<'_> {
 
     /// The `etcd3` section of Patroni's YAML configuration.
     pub fn patroni(&self) -> String {
-        let mut text = "etcd3:\n  hosts:\n".to_owned();
+        self.patroni_section("etcd3")
+    }
+
+    /// The `etcd` section of Patroni's YAML configuration. The v2 API has its own users, so `login` is not used.
+    pub fn patroni_v2(&self) -> String {
+        Connection { login: None, ..*self }.patroni_section("etcd")
+    }
+
+    fn patroni_section(&self, section: &str) -> String {
+        let mut text = format!("{section}:\n  hosts:\n");
         for url in self.endpoints {
             let authority = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).trim_end_matches('/');
             let _ = writeln!(text, "    - {}", yaml_string(authority));
@@ -128,6 +146,8 @@ mod tests {
             patroni.ends_with("  username: \"no\"\n  password: \"it's \\\"$(x)\\\"\\\\\\U0000000A\"\n"),
             "{patroni}"
         );
+        let v2 = connection.patroni_v2();
+        assert!(v2.starts_with("etcd:\n  hosts:\n") && v2.ends_with("  key: \"/my tls/client.key\"\n"), "{v2}");
         let flags = connection.kube_apiserver_flags();
         assert!(flags.ends_with(" \\\n--etcd-keyfile='/my tls/client.key'\n") && !flags.contains("$(x)"), "{flags}");
     }
