@@ -64,11 +64,15 @@ test("the primary buttons add an application for Patroni and for each folder", a
     await expect(panel("Applications")).toContainText("It has no Common Name");
     await expect(panel("Applications").getByRole("link", { name: "Download client.key" })).toBeVisible();
     await panel("Applications").getByRole("row", { name: "billing" }).getByRole("button", { name: "New download…" }).click();
-    await page.getByRole("button", { name: "Replace password" }).click();
+    await page.getByRole("button", { name: "Create download" }).click();
     const second = await download("New download", "billing", "etcdctl.env");
     expect(second).toContain(`ETCDCTL_ENDPOINTS=${etcd.client}`);
     expect(second).not.toBe(first);
     await shotsWideAndNarrow(page, "applications");
+    await expect(panel("Applications")).toContainText("Old credentials still work: billing");
+    await panel("Applications").getByRole("button", { name: "End old credentials…" }).click();
+    await page.getByRole("button", { name: "End credentials" }).click();
+    await expect(panel("Applications")).not.toContainText("Old credentials still work");
   } finally {
     // The page must not ask for a cluster that is gone.
     await page.goto("about:blank");

@@ -187,6 +187,7 @@ fn ordinary_routes() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(certificates::set_certificate_auto_renew))
         .routes(routes!(applications::list_applications, applications::add_application))
         .routes(routes!(applications::replace_application_credentials))
+        .routes(routes!(applications::end_old_application_credentials))
         .routes(routes!(etcd_users::get_etcd_auth))
         .routes(routes!(etcd_users::put_etcd_user, etcd_users::delete_etcd_user))
         .routes(routes!(etcd_users::put_etcd_role, etcd_users::delete_etcd_role))

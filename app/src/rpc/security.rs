@@ -66,6 +66,9 @@ calls! {
         request: NewApplicationCredentials,
     ) -> ApplicationDownload;
 
+    /// Deletes the etcd users of an application's earlier downloads.
+    admin fn end_old_application_credentials(id: ClusterId, name: String) -> ();
+
     /// Reads the users and roles from etcd.
     admin fn etcd_users(id: ClusterId) -> EtcdAuth;
 

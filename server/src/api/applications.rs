@@ -14,7 +14,7 @@ use quorate_domain::{ClusterId, Scope};
 
 /// List a cluster's applications
 ///
-/// To remove an application, delete its etcd user and its role.
+/// To remove an application, delete its etcd users and its role.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/applications", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Vec<Application>)))]
 pub async fn list_applications(
@@ -44,8 +44,9 @@ pub async fn add_application(
 
 /// Replace an application's credentials
 ///
-/// Returns a download with a new password and certificate. The earlier password stops working at once. The earlier
-/// certificate is not revoked, and the role does not change.
+/// Returns a download with a new password and certificate. With `overlap`, they belong to a new etcd user with the same
+/// roles, and the old credentials work until you end them. Without it, the earlier password stops working at once, and
+/// the earlier certificate still logs in.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/applications/{name}/credentials", tag = "clusters",
     params(("id" = ClusterId, Path), ("name" = String, Path)),
     request_body = NewApplicationCredentials, responses((status = 200, body = ApplicationDownload)))]
@@ -57,4 +58,20 @@ pub async fn replace_application_credentials(
 ) -> Result<Json<ApplicationDownload>, ApiProblem> {
     let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.keys.replace_application_credentials(&permit, name, request).await?))
+}
+
+/// End an application's old credentials
+///
+/// Deletes the etcd users in `old_users`, whose passwords and certificates then no longer log in. Install the last
+/// download on every client first.
+#[utoipa::path(delete, path = "/api/v1/clusters/{id}/applications/{name}/old-credentials", tag = "clusters",
+    params(("id" = ClusterId, Path), ("name" = String, Path)), responses((status = 204)))]
+pub async fn end_old_application_credentials(
+    State(state): State<AppState>,
+    caller: Caller,
+    Ids(id, name): Ids<ClusterId, String>,
+) -> Result<StatusCode, ApiProblem> {
+    let permit = state.console.auth.permit::<act::RunDangerous>(&caller.0, Scope::Cluster(id)).await?;
+    state.console.keys.end_old_application_credentials(&permit, name).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

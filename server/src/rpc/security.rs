@@ -114,6 +114,11 @@ impl Calls for RequestContext {
         Ok(self.console.keys.replace_application_credentials(&permit, name, request).await?)
     }
 
+    async fn end_old_application_credentials(&self, id: ClusterId, name: String) -> Result<(), Problem> {
+        let permit = self.authorize_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
+        Ok(self.console.keys.end_old_application_credentials(&permit, name).await?)
+    }
+
     async fn etcd_users(&self, id: ClusterId) -> Result<EtcdAuth, Problem> {
         let permit = self.authorize_in::<act::ManageKeys>(Scope::Cluster(id)).await?;
         Ok(self.console.keys.etcd_auth(&permit).await?)

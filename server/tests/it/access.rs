@@ -148,6 +148,7 @@ fn access_table() -> Vec<AccessRule> {
             .with_body(json!({"name": "x", "prefixes": []})),
         row("replace_application_credentials", "POST /clusters/c-none/applications/x/credentials", Admin)
             .with_body(json!({})),
+        row("end_old_application_credentials", "DELETE /clusters/c-none/applications/x/old-credentials", Admin),
         row("get_cluster_ca", "GET /clusters/c-none/ca", Viewer),
         row("import_cluster_ca", "PUT /clusters/c-none/ca", Admin).with_body(pair.clone()),
         row("get_member_certificate", "GET /clusters/c-none/member-certificates/m1", Viewer),

@@ -55,9 +55,18 @@ impl Unpacked {
 
     /// Returns the output and the errors of `etcdctl put`.
     pub(crate) fn put(&self, key: &str) -> String {
+        self.put_after("", key)
+    }
+
+    /// Logs in with the certificate alone, as the download tells a library to do.
+    fn put_without_password(&self, key: &str) -> String {
+        self.put_after("unset ETCDCTL_USER ETCDCTL_PASSWORD", key)
+    }
+
+    fn put_after(&self, command_line: &str, key: &str) -> String {
         let settings = self.read("etcdctl.env").replace("/etc/", &format!("{}/", self.root.path().display()));
         let mut command = Command::new("/bin/sh");
-        command.env_clear().args(["-c", &format!("{settings}\"$0\" put \"$1\" x 2>&1")]);
+        command.env_clear().args(["-c", &format!("{settings}{command_line}\n\"$0\" put \"$1\" x 2>&1")]);
         let output = command.arg(etcd_binary(VERSION).with_file_name("etcdctl")).arg(key).output().expect("etcdctl");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
@@ -73,8 +82,7 @@ async fn add(api: &Api, cluster: &str, request: Value) -> (StatusCode, Value) {
     api.try_post(&format!("/clusters/{cluster}/applications"), request).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn download_works_before_and_after_authentication_and_only_for_its_prefixes() {
+async fn adopt_with_tls() -> (SecuredEtcd, App, Api, String) {
     let mut etcd = SecuredEtcd::start().await;
     // etcd validates the issued certificates against the real time.
     let app = App::open(tempfile::tempdir().expect("directory"), TestClock::new(SystemClock.now()), |_| {}).await;
@@ -83,6 +91,13 @@ async fn download_works_before_and_after_authentication_and_only_for_its_prefixe
     let RawCredentials { ca, certificate, key, .. } = etcd.credentials();
     let credentials = json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()});
     let id = api.adopt("orders", etcd.process_mut().client_url(), credentials).await;
+    (etcd, app, api, id)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn download_works_before_and_after_authentication_and_only_for_its_prefixes() {
+    let (etcd, app, api, id) = adopt_with_tls().await;
+    let ca = etcd.credentials().ca;
     let request = json!({"name": "billing", "prefixes": ["/billing/", "/shared/"], "client": "grpc"});
 
     add(&api, &id, json!({"name": "x", "prefixes": ["/x/"], "client": "grpc", "tls": false}))
@@ -122,6 +137,60 @@ async fn download_works_before_and_after_authentication_and_only_for_its_prefixe
     let key_line = billing.read("client.key").lines().nth(2).expect("PEM").to_owned();
     assert!(stored.contains("/shared/"), "the database was searched");
     assert!([billing.password(), key_line].iter().all(|secret| !stored.contains(secret) && !audit.contains(secret)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_credentials_work_until_they_are_ended_and_never_again() {
+    let (etcd, app, api, id) = adopt_with_tls().await;
+    let (cluster, credentials) = (format!("/clusters/{id}"), etcd.credentials());
+    let own_ca = json!({"certificate": credentials.ca, "key": etcd.pki().ca_key_pem()});
+    api.try_put(&format!("{cluster}/ca"), own_ca).await.assert_success();
+    let request = json!({"name": "billing", "prefixes": ["/billing/"], "client": "grpc"});
+    let leaked = Unpacked::new(&add(&api, &id, request.clone()).await.assert_success());
+    api.run("set_authentication", json!({"cluster": id, "enabled": true})).await;
+
+    // The first response is lost.
+    let path = format!("{cluster}/applications/billing");
+    let replace = async || api.post(&format!("{path}/credentials"), json!({"overlap": true})).await;
+    let (lost, last) = (replace().await, replace().await);
+    let old_users = async || api.get(&format!("{cluster}/applications")).await[0]["old_users"].clone();
+    assert_eq!(old_users().await, json!(["billing", lost["application"]["user"]]));
+    assert!(leaked.put_without_password("/billing/a").ends_with("OK\n"));
+
+    api.call_ok(Method::DELETE, &format!("{path}/old-credentials"), Value::Null).await;
+    assert_eq!(old_users().await, json!([]));
+    assert!(Unpacked::new(&last).put_without_password("/billing/a").ends_with("OK\n"));
+    assert!(leaked.put("/billing/a").contains("authentication failed"));
+    assert_contains_all(&app.audit_log().await.join("\n"), &["application.end_credentials|ok", "users billing, "]);
+
+    let user = last["application"]["user"].expect_str();
+    api.call_ok(Method::DELETE, &format!("{cluster}/etcd-users/{user}"), Value::Null).await;
+    api.call_ok(Method::DELETE, &format!("{cluster}/etcd-roles/billing"), Value::Null).await;
+    api.try_put(&format!("{cluster}/etcd-users/billing"), json!({})).await.assert_invalid("name");
+    Unpacked::new(&add(&api, &id, request).await.assert_success()).assert_can_write("/billing/a");
+    assert!(leaked.put_without_password("/billing/a").contains("permission denied"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ended_user_that_returns_is_listed_and_can_be_ended_again() {
+    let members = EtcdCluster::start(1).await;
+    let etcd = members.client(0);
+    let fixture = ClusterFixture::with_cluster(members, Value::Null).await;
+    let (api, path) = (&fixture.admin, format!("/clusters/{}/applications", fixture.cluster));
+    api.post(&path, json!({"name": "app", "prefixes": ["/app/"], "client": "gateway", "tls": false})).await;
+    let new = api.post(&format!("{path}/app/credentials"), json!({"overlap": true})).await;
+    let end = async || api.call(Method::DELETE, &format!("{path}/app/old-credentials"), Value::Null).await;
+    end().await.assert_status(StatusCode::NO_CONTENT);
+
+    // The users of an earlier snapshot.
+    etcd.add_user("app", &"old".to_owned().into()).await.expect("added");
+    etcd.delete_user(new["application"]["user"].expect_str()).await.expect("deleted");
+    assert_eq!(api.get(&path).await[0]["old_users"], json!(["app"]));
+    end().await.assert_status(StatusCode::CONFLICT);
+
+    api.post(&format!("{path}/app/credentials"), json!({"overlap": true})).await;
+    end().await.assert_status(StatusCode::NO_CONTENT);
+    assert_eq!(api.get(&path).await[0]["old_users"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

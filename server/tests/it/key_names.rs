@@ -337,7 +337,8 @@ impl Scenario {
         }
         let application = json!({"name": "hr", "prefixes": ["/payroll/"], "client": "grpc", "tls": false});
         self.call("add_application", "", application).await;
-        self.call("replace_application_credentials", "hr", json!({})).await;
+        self.call("replace_application_credentials", "hr", json!({"overlap": true})).await;
+        self.call("end_old_application_credentials", "hr", Value::Null).await;
         self.call("put_etcd_role", "x", json!({"permissions": [{"key": "/payroll/", "access": "read"}]})).await;
         self.call("put_etcd_user", "x", json!({"password": crate::support::PASSWORD, "roles": ["x"]})).await;
         self.call("delete_etcd_user", "x", Value::Null).await;

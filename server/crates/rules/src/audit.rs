@@ -76,7 +76,8 @@ impl Content {
                  key.export_start key.import key.put key.restore key.reveal key.undo_changes"
             }
             Self::ClusterKeys => {
-                "application.add application.credentials etcd_role.delete etcd_role.put etcd_user.delete etcd_user.put
+                "application.add application.credentials application.end_credentials
+                 etcd_role.delete etcd_role.put etcd_user.delete etcd_user.put
                  key.download key.download_start key.drop_file key.move key.settings key.upload
                  lease.grant lease.keep_alive lease.revoke silence.create silence.end snapshot.release"
             }

@@ -1,4 +1,4 @@
-//! The list of applications, which renews a certificate or replaces a lost download.
+//! The list of applications, which renews a certificate, replaces credentials and ends the old ones.
 
 use super::FetchedData;
 use super::add_application::{download_panel, tls_field};
@@ -7,7 +7,7 @@ use super::connect::download_links;
 use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, panel_head};
 use crate::components::forms::{ButtonVariant, ConfirmDialog, link_button};
-use crate::components::layout::dialog_open_signal;
+use crate::components::layout::{Toasts, dialog_open_signal};
 use crate::data::{BoxedView, memo};
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -15,8 +15,9 @@ use quorate_domain::clusters::applications::{Application, ApplicationDownload, N
 use quorate_domain::keys::Key;
 use quorate_domain::pki::{ClientCertificate, NewClientCertificate};
 
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 6] = [
     Column::text("Application"),
+    Column::text("etcd user"),
     Column::text("Client"),
     Column::text("Key prefixes"),
     Column::text("Last download"),
@@ -29,8 +30,16 @@ fn row(application: &Application) -> Row {
     if application.tls {
         actions.insert(0, RowAction { id: "certificate", label: "New certificate…" });
     }
+    let user = if application.old_users.is_empty() {
+        Cell::Text(application.user.clone())
+    } else {
+        actions.push(RowAction { id: "end", label: "End old credentials…" });
+        let note = format!("Old credentials still work: {}", application.old_users.join(", "));
+        Cell::TextNote { text: application.user.clone(), note }
+    };
     let cells = vec![
         Cell::Text(application.name.clone()),
+        user,
         Cell::Text(application.client.label().to_owned()),
         Cell::text_or_dash(prefixes.join(", ")),
         Cell::Text(date(application.issued_at)),
@@ -63,29 +72,61 @@ fn certificate_dialog(applications: FetchedData<Vec<Application>>, selected: RwS
     .boxed()
 }
 
-pub(super) fn panel(applications: FetchedData<Vec<Application>>, is_plain: Memo<bool>) -> AnyView {
+/// Ends the old credentials of the application in `selected`.
+fn end_dialog(
+    applications: FetchedData<Vec<Application>>,
+    selected: RwSignal<Option<String>>,
+    reload_users: Callback<()>,
+) -> AnyView {
+    let (task, toasts) = (RequestTask::new(), Toasts::get());
+    let end = task.callback_for_selected(selected, move |name: String| async move {
+        rpc::security::end_old_application_credentials(applications.cluster.get_value(), name.clone()).await?;
+        let _ = (selected.try_set(None), reload_users.try_run(()));
+        toasts.show(format!("Ended the old credentials of {name}"));
+        Ok(())
+    });
+
+    let title = Signal::derive(move || format!("End the old credentials of {}?", selected.get().unwrap_or_default()));
+    view! {
+        <ConfirmDialog open=dialog_open_signal(selected) title=title confirm_label="End credentials" task=task on_confirm=end>
+            <p>"This deletes the old etcd users. With authentication, every client that does not have the last download loses access, and Patroni demotes its primary."</p>
+            <p>"A watch that is already open continues until its connection ends."</p>
+        </ConfirmDialog>
+    }
+    .boxed()
+}
+
+/// `reload_users` also reloads the applications.
+pub(super) fn panel(
+    applications: FetchedData<Vec<Application>>,
+    is_plain: Memo<bool>,
+    reload_users: Callback<()>,
+) -> AnyView {
     let rows = memo(move || applications.value.with(|all| all.iter().flatten().map(row).collect::<Vec<_>>()));
     let has_rows = memo(move || !rows.read().is_empty());
     let (selected, tls, task) = (RwSignal::new(None::<String>), RwSignal::new(true), RequestTask::new());
     let issued = RwSignal::new(None::<ApplicationDownload>);
-    let renewing = RwSignal::new(None::<String>);
-    let on_action = Callback::new(move |(name, action): (String, &'static str)| {
-        if action == "certificate" {
-            renewing.set(Some(name));
-            return;
+    let (renewing, ending) = (RwSignal::new(None::<String>), RwSignal::new(None::<String>));
+    let on_action = Callback::new(move |(name, action): (String, &'static str)| match action {
+        "certificate" => renewing.set(Some(name)),
+        "end" => ending.set(Some(name)),
+        _ => {
+            tls.set(
+                applications.value.with_untracked(|all| all.iter().flatten().any(|one| one.name == name && one.tls)),
+            );
+            selected.set(Some(name));
         }
-        tls.set(applications.value.with_untracked(|all| all.iter().flatten().any(|one| one.name == name && one.tls)));
-        selected.set(Some(name));
     });
     let replace = task.callback_for_selected(selected, move |name| async move {
-        let request = NewApplicationCredentials { tls: is_plain.get_untracked().then(|| tls.get_untracked()) };
+        let request =
+            NewApplicationCredentials { tls: is_plain.get_untracked().then(|| tls.get_untracked()), overlap: true };
         let download =
             rpc::security::replace_application_credentials(applications.cluster.get_value(), name, request).await?;
-        let _ = (issued.try_set(Some(download)), selected.try_set(None), applications.reload.try_run(()));
+        let _ = (issued.try_set(Some(download)), selected.try_set(None), reload_users.try_run(()));
         Ok(())
     });
 
-    let title = Signal::derive(move || format!("Replace the password of {}?", selected.get().unwrap_or_default()));
+    let title = Signal::derive(move || format!("Create new credentials for {}?", selected.get().unwrap_or_default()));
     let add = link_button(
         ButtonVariant::Plain,
         routes::add_application(&applications.cluster.get_value()),
@@ -96,6 +137,7 @@ pub(super) fn panel(applications: FetchedData<Vec<Application>>, is_plain: Memo<
         false => view! { <p class="muted">"An application gets its own etcd user, role and certificate."</p> }.boxed(),
     };
     let renewal = certificate_dialog(applications, renewing);
+    let end = end_dialog(applications, ending, reload_users);
     let show =
         move |download| untrack(|| download_panel("New download", download, RwSignal::new(false), ().into_any()));
     view! {
@@ -104,11 +146,12 @@ pub(super) fn panel(applications: FetchedData<Vec<Application>>, is_plain: Memo<
             <ProblemBox problem=applications.task.problem/>
             {move || table()}
             {renewal}
+            {end}
         </section>
         {move || issued.get().map(show)}
-        <ConfirmDialog open=dialog_open_signal(selected) title=title confirm_label="Replace password" task=task on_confirm=replace>
-            <p>"The new download has a new password and certificate. With authentication, a client that has the earlier password loses access until you install the new one."</p>
-            <p>"Pause Patroni first, or it demotes its primary. To keep the password, select New certificate instead."</p>
+        <ConfirmDialog open=dialog_open_signal(selected) title=title confirm_label="Create download" variant=ButtonVariant::Primary task=task on_confirm=replace>
+            <p>"The download has a new etcd user with the same roles, and its own password and certificate."</p>
+            <p>"The old credentials keep working. End them when every client has the new download."</p>
             {move || is_plain.get().then(|| tls_field(tls))}
         </ConfirmDialog>
     }

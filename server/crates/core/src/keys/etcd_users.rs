@@ -157,6 +157,9 @@ impl Keys {
         let etcd = client.member();
         let auth = etcd.auth_state().await.map_err(|error| etcd_auth_problem(&client, error))?;
         change.check(name, &auth)?;
+        if matches!(change, EtcdAuthChange::PutUser { .. }) && auth.user(name).is_none() {
+            self.check_new_user_name(&record.id, name).await?;
+        }
         let console_password = match change {
             EtcdAuthChange::PutUser { password, .. } if etcd.login_user() == Some(name) => password.clone(),
             _ => None,
@@ -192,7 +195,7 @@ impl Keys {
             tx.record_password_change(&record.id, name, self.now()).await?;
             tx.commit().await?;
         }
-        self.follow_etcd_auth_change(&record.id, name, change).await
+        self.follow_etcd_auth_change(&record.id, name, change, &auth).await
     }
 }
 

@@ -105,6 +105,9 @@ impl Pki {
     ) -> Result<(), CoreError> {
         let ca = issuing_slot(&self.load_cluster_pki(&record.id).await?);
         tx.put_client_certificate(&record.id, name, ca, info.not_after).await?;
+        if !info.common_name.is_empty() {
+            tx.record_common_name(&record.id, &info.common_name).await?;
+        }
         let detail = format!("{}, SHA-256 {}", info.subject, info.fingerprint);
         audit_draft(actor, "client_certificate.issue", record).detail(&detail).write(tx, self.now()).await?;
         Ok(())

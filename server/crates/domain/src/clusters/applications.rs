@@ -1,5 +1,5 @@
-//! An application is an etcd user, a role and a client certificate with one name, and one download that configures its
-//! client.
+//! An application is an etcd role, a user and a client certificate, and one download that configures its client. While
+//! its credentials are being replaced, it has several users.
 
 pub mod list;
 pub mod outline;
@@ -7,8 +7,8 @@ pub mod presets;
 
 use crate::etcd::auth::{CONSOLE_USER, EtcdAccess, EtcdAuth, EtcdPermission, ROOT};
 use crate::keys::{Key, is_invisible};
-use crate::names::check_name;
-use crate::{Problem, Timestamp};
+use crate::names::{MAX_NAME_CHARS, check_name};
+use crate::{Problem, ProblemKind, Timestamp};
 use list::{ApplicationKind, ListedApplication};
 use serde::{Deserialize, Serialize};
 
@@ -55,8 +55,12 @@ impl ClientKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Application {
-    /// The name of its etcd user, its role and its client certificate.
+    /// The name of its etcd role and its client certificate.
     pub name: String,
+    /// The etcd user of its last download. It differs from `name` if that name was used before.
+    pub user: String,
+    /// The etcd users of earlier downloads, whose credentials work until they are ended.
+    pub old_users: Vec<String>,
     /// The type of client.
     pub client: ClientKind,
     /// The key prefixes that it can read and write.
@@ -96,8 +100,53 @@ impl Application {
     /// needs one: without it, etcd answers "permission denied" once authentication is enabled, and a running client
     /// does not log in after that error.
     pub fn common_name(&self) -> Option<&str> {
-        (self.client == ClientKind::Grpc).then_some(self.name.as_str())
+        (self.client == ClientKind::Grpc).then_some(self.user.as_str())
     }
+
+    /// Its present user and its old users.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.user).chain(&self.old_users).map(String::as_str)
+    }
+
+    /// Drops the old users that etcd does not have. The console stores all of them, because a restore can bring one back.
+    pub fn keep_existing_old_users(&mut self, auth: &EtcdAuth) {
+        self.old_users.retain(|name| auth.user(name).is_some());
+    }
+
+    /// The roles of its next user: those of the present one, which an admin may have changed.
+    ///
+    /// # Errors
+    /// `Conflict` if both its user and its role are gone.
+    pub fn roles(&self, auth: &EtcdAuth) -> Result<Vec<String>, Problem> {
+        let own_role = || auth.role(&self.name).map(|role| vec![role.name.clone()]);
+        auth.user(&self.user).map(|user| user.roles.clone()).or_else(own_role).ok_or_else(|| {
+            let title = format!("The etcd user and role of {} no longer exist. Add the application again", self.name);
+            Problem::new(ProblemKind::Conflict, title)
+        })
+    }
+
+    /// Checks that its old users, which must exist, may be deleted.
+    ///
+    /// # Errors
+    /// `Conflict` if the application would have no user left, or if the console logs in as an old user.
+    pub fn check_can_end_old_users(&self, auth: &EtcdAuth) -> Result<(), Problem> {
+        if auth.user(&self.user).is_none() {
+            let title = format!(
+                "Cannot end the old credentials of {}: the etcd user {} of its last download no longer exists. Install \
+                 a new download first",
+                self.name, self.user
+            );
+            return Err(Problem::new(ProblemKind::Conflict, title));
+        }
+        self.old_users.iter().try_for_each(|name| auth.check_delete_user(name))
+    }
+}
+
+/// A name for another user of an application, which fits into a Common Name. `suffix` is random, because a console that
+/// was restored from a backup has forgotten the latest names.
+pub fn suffixed_user_name(application: &str, suffix: &str) -> String {
+    let stem: String = application.chars().take(MAX_NAME_CHARS - 1 - suffix.len()).collect();
+    format!("{stem}-{suffix}")
 }
 
 /// A request to add an application.
@@ -105,7 +154,8 @@ impl Application {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewApplication {
-    /// The name of the etcd user, the role and the client certificate. No user or role may have it yet.
+    /// The name of the etcd user, the role and the client certificate. No user or role may have it yet. The user gets a
+    /// suffix if an earlier certificate would log in with this name.
     pub name: String,
     /// The key prefixes that the application can read and write. A prefix must not be empty.
     pub prefixes: Vec<Key>,
@@ -119,27 +169,29 @@ pub struct NewApplication {
 }
 
 impl NewApplication {
-    /// Checks the request against the cluster's users and roles. If `is_retry`, an earlier attempt may have left a user
+    /// Checks the request against the cluster's users and roles. An earlier attempt may have left the user `leftover`
     /// and a role of this name.
     ///
     /// # Errors
     /// `Invalid` at `name` or `prefixes`.
-    pub fn check(&self, auth: &EtcdAuth, is_retry: bool) -> Result<(), Problem> {
+    pub fn check(&self, auth: &EtcdAuth, leftover: Option<&str>) -> Result<(), Problem> {
         check_name(&self.name)
-            .and_then(|()| check_name_is_free(&self.name, auth, is_retry))
+            .and_then(|()| check_name_is_free(&self.name, auth, leftover))
             .map_err(|reason| Problem::field("name", reason))?;
         check_prefixes(&self.prefixes).map_err(|reason| Problem::field("prefixes", reason))
     }
 }
 
-fn check_name_is_free(name: &str, auth: &EtcdAuth, is_retry: bool) -> Result<(), String> {
+fn check_name_is_free(name: &str, auth: &EtcdAuth, leftover: Option<&str>) -> Result<(), String> {
     if [ROOT, CONSOLE_USER].contains(&name) || auth.console_user.as_deref() == Some(name) {
         return Err(format!("The name {name} is reserved. Choose another name"));
     }
     // A leftover that somebody has connected to other users or roles is no longer the console's to delete.
-    let is_unused = auth.users.iter().all(|user| user.roles.iter().all(|role| (role == name) == (user.name == name)));
+    let is_unused = |leftover: &str| {
+        auth.users.iter().all(|user| user.roles.iter().all(|role| (role == name) == (user.name == leftover)))
+    };
     let existing = match (auth.user(name), auth.role(name)) {
-        _ if is_retry && is_unused => return Ok(()),
+        _ if leftover.is_some_and(is_unused) => return Ok(()),
         (Some(_), _) => "user",
         (None, Some(_)) => "role",
         (None, None) => return Ok(()),
@@ -177,6 +229,10 @@ pub struct NewApplicationCredentials {
     /// download uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
+    /// Create another etcd user, so that the old credentials work until you end them. Otherwise the present user's
+    /// password changes at once, and its earlier certificates still log in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overlap: bool,
 }
 
 /// An application's credentials and configuration. The console stores neither the password nor the key.
@@ -206,7 +262,7 @@ mod tests {
 
     fn refusal(name: &str, prefixes: &[&str], auth: &EtcdAuth, is_retry: bool) -> String {
         let request = NewApplication { name: name.into(), prefixes: keys(prefixes), ..NewApplication::default() };
-        request.check(auth, is_retry).err().map(|problem| problem.title).unwrap_or_default()
+        request.check(auth, is_retry.then_some(name)).err().map(|problem| problem.title).unwrap_or_default()
     }
 
     #[test]
@@ -241,11 +297,38 @@ mod tests {
     fn application() -> Application {
         Application {
             name: "app".into(),
+            user: "app-b".into(),
+            old_users: vec!["app".into(), "app-a".into()],
             client: ClientKind::Patroni,
             prefixes: keys(&["/service/pg/"]),
             tls: true,
             issued_at: Timestamp(0),
         }
+    }
+
+    fn auth_with(users: &[&str]) -> EtcdAuth {
+        let user = |name: &&str| EtcdUser { name: (*name).into(), roles: vec!["app".into(), "extra".into()] };
+        let roles = vec![EtcdRole { name: "app".into(), permissions: Vec::new() }];
+        EtcdAuth { users: users.iter().map(user).collect(), roles, ..EtcdAuth::default() }
+    }
+
+    #[test]
+    fn next_user_gets_the_roles_of_the_present_one() {
+        assert_eq!(application().roles(&auth_with(&["app-b"])).expect("roles"), ["app", "extra"]);
+        assert_eq!(application().roles(&auth_with(&["app"])).expect("roles"), ["app"]);
+        assert!(application().roles(&EtcdAuth::default()).is_err());
+        assert_eq!(check_name(&suffixed_user_name(&"a".repeat(MAX_NAME_CHARS), "0f3a9c")), Ok(()));
+    }
+
+    #[test]
+    fn old_users_do_not_end_while_the_application_or_the_console_needs_them() {
+        let (mut application, mut auth) = (application(), auth_with(&["app", "app-b"]));
+        application.keep_existing_old_users(&auth);
+        assert_eq!(application.old_users, ["app"]);
+        assert!(application.check_can_end_old_users(&auth).is_ok());
+        assert!(application.check_can_end_old_users(&auth_with(&["app"])).is_err());
+        auth.console_user = Some("app".into());
+        assert!(application.check_can_end_old_users(&auth).is_err());
     }
 
     #[test]

@@ -86,7 +86,7 @@ impl Download<'_> {
             DownloadCertificate::FromOwnCa => {}
         }
 
-        let (directory, login) = (self.directory(), Some((self.application.name.as_str(), self.password)));
+        let (directory, login) = (self.directory(), Some((self.application.user.as_str(), self.password)));
         let connection =
             Connection { endpoints: self.endpoints, directory: &directory, login, omitted_files: &omitted_files };
         files.push(file(ETCDCTL_FILE, PRIVATE, &connection.etcdctl()));
@@ -134,6 +134,13 @@ impl Download<'_> {
             ClientKind::Grpc => self.grpc_steps(),
             ClientKind::Gateway => self.gateway_steps(),
         });
+        if !self.application.old_users.is_empty() {
+            paragraphs.push(format!(
+                "This download logs in as the etcd user {}. The old credentials still work. When every client has \
+                 this download, select End old credentials on the Security tab of {cluster}.",
+                self.application.user
+            ));
+        }
         paragraphs
     }
 
@@ -171,7 +178,7 @@ impl Download<'_> {
             "Give a library only the endpoints, {CA_FILE}, {CERTIFICATE_FILE} and {KEY_FILE}, without the user and \
              password, and restart the application. The certificate works before and after authentication is enabled, \
              and logs in as {}.",
-            self.application.name
+            self.application.user
         ));
         // `enable_tls` sets `client-cert-auth`.
         if self.serves_tls {
@@ -208,8 +215,15 @@ mod tests {
 
     /// The names and modes of the files, and their joined content.
     fn content(client: ClientKind, scheme: &str, tls: &TlsFiles, edit: fn(&mut Download<'_>)) -> (String, String) {
-        let (name, prefixes) = ("app".to_owned(), Vec::new());
-        let application = Application { name, client, prefixes, tls: scheme == "https", issued_at: Timestamp(0) };
+        let application = Application {
+            name: "app".into(),
+            user: "app-0f3a9c".into(),
+            old_users: Vec::new(),
+            client,
+            prefixes: Vec::new(),
+            tls: scheme == "https",
+            issued_at: Timestamp(0),
+        };
         let endpoints = [format!("{scheme}://db1:2379")];
         let mut download = Download {
             application: &application,
@@ -276,7 +290,7 @@ mod tests {
     fn download_without_the_ca_key_asks_for_a_certificate_only_if_one_is_needed() {
         let text = |client, certificate| content(client, "https", &tls(certificate), |_| {}).1;
         let grpc = text(ClientKind::Grpc, DownloadCertificate::FromOwnCa);
-        assert!(grpc.contains("with the Common Name app") && grpc.contains("ETCDCTL_KEY"), "{grpc}");
+        assert!(grpc.contains("with the Common Name app-0f3a9c") && grpc.contains("ETCDCTL_KEY"), "{grpc}");
         assert!(text(ClientKind::Patroni, DownloadCertificate::FromOwnCa).contains("without a Common Name"));
         let server_only = text(ClientKind::Grpc, DownloadCertificate::NotNeeded);
         assert!(server_only.contains("ETCDCTL_CACERT") && !server_only.contains("client.key"), "{server_only}");

@@ -398,6 +398,9 @@ async fn migration_finds_client_certificates_in_the_audit_log() {
     let (_dir, store) = migrated_store(6, rows).await;
     let expected = ("c-demo".parse().unwrap(), "app".to_owned(), Timestamp(300 + 365 * 86_400_000));
     assert_eq!(store.client_certificates(None).await.unwrap(), [expected]);
+    let cluster = "c-demo".parse().unwrap();
+    assert!(store.was_user_name_used(&cluster, "root").await.unwrap());
+    assert!(!store.was_user_name_used(&cluster, "app").await.unwrap());
 }
 
 #[tokio::test]

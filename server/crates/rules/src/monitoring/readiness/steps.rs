@@ -233,7 +233,7 @@ impl ReadinessFacts<'_> {
     fn current_applications(&self) -> Vec<&Application> {
         let exists = |application: &&Application| {
             self.etcd_users.is_none_or(|(auth, read_at)| {
-                auth.user(&application.name).is_some()
+                application.users().any(|user| auth.user(user).is_some())
                     || read_at <= application.issued_at.plus_millis(USER_CREATION_MILLIS)
             })
         };
@@ -246,7 +246,7 @@ impl ReadinessFacts<'_> {
         let is_other = |name: &&str| {
             ![ROOT, CONSOLE_USER].contains(name)
                 && auth.console_user.as_deref() != Some(*name)
-                && self.applications.iter().all(|application| application.name != *name)
+                && self.applications.iter().flat_map(Application::users).all(|user| user != *name)
         };
         auth.users
             .iter()
@@ -456,7 +456,7 @@ fn applications(facts: &ReadinessFacts<'_>) -> Verdict {
     if is_before_tls && plain > 0 {
         let count = pluralize(plain as u64, "application");
         return verdict(Open, format!("Found {count} whose download has no certificate, and will not work with TLS."))
-            .and(Some("On the Security tab, select New download and Use TLS. The earlier password ends at once."))
+            .and(Some("On the Security tab, select New download and Use TLS."))
             .by_hand(StepCode::Applications.manual_section());
     }
     if facts.probed.has_authentication == Some(true) {

@@ -90,6 +90,8 @@ fn channel() -> Channel {
 fn application(prefix: &str) -> Application {
     Application {
         name: "app".into(),
+        user: "app".into(),
+        old_users: Vec::new(),
         client: ClientKind::Grpc,
         prefixes: vec![Key::raw(prefix)],
         tls: true,
