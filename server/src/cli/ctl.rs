@@ -1,5 +1,6 @@
 //! `quorate ctl`: a client of the REST API. It never opens the data directory.
 
+mod application;
 mod auto_reclaim;
 mod backup_log;
 mod change;
@@ -102,6 +103,9 @@ enum CtlCommand {
     AutoReclaim(auto_reclaim::AutoReclaimArgs),
     /// Rename a cluster
     Rename(rename::RenameArgs),
+    /// Add applications, and replace their credentials
+    #[command(subcommand)]
+    Application(application::ApplicationCommand),
     /// Silence alerts
     #[command(subcommand)]
     Silence(silence::SilenceCommand),
@@ -252,6 +256,7 @@ impl CtlCommand {
             Self::Queue(command) => return command.run(client, format).await,
             Self::AutoReclaim(args) => return args.run(client, format).await,
             Self::Rename(args) => return args.run(client, format).await,
+            Self::Application(command) => return command.run(client, format).await,
             Self::Silence(command) => return command.run(client, format).await,
             Self::Logs(logs) => return logs.run(client, format).await,
             Self::SupportBundle { cluster, file } => return logs::support_bundle(client, format, &cluster, file).await,

@@ -1,5 +1,6 @@
 //! `quorate ctl` against a console with a cluster on loopback.
 
+mod application;
 mod backup_log;
 mod check;
 mod faults;

@@ -34,8 +34,13 @@ pub(super) async fn download(
     if sha256.is_some_and(|expected| hex::encode(hash.finalize()) != expected) {
         return Err(Failure::error(format!("{context}: SHA-256 checksum mismatch")));
     }
-    temp_file.as_file().sync_all().map_err(|error| Failure::with_cause(&context, &error))?;
-    temp_file.persist(path).map_err(|error| Failure::with_cause(&context, &error.error))?;
+    persist(temp_file, path, &context)
+}
+
+/// Replaces `path` with the complete file, durably.
+pub(super) fn persist(temp_file: NamedTempFile, path: &Path, context: &str) -> Result<(), Failure> {
+    temp_file.as_file().sync_all().map_err(|error| Failure::with_cause(context, &error))?;
+    temp_file.persist(path).map_err(|error| Failure::with_cause(context, &error.error))?;
     let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
-    synced.map_err(|error| Failure::with_cause(&context, &error))
+    synced.map_err(|error| Failure::with_cause(context, &error))
 }
