@@ -92,7 +92,11 @@ fn scope_row(cluster: &PatroniCluster) -> Row {
             seconds(scope.retry_timeout),
             Cell::Text(if scope.failsafe_mode { "on" } else { "off" }.into()),
             failover,
-            Cell::Text(scope.namespace.clone()),
+            if scope.uses_v2_api {
+                Cell::TextNote { text: scope.namespace.clone(), note: "v2 API".into() }
+            } else {
+                Cell::Text(scope.namespace.clone())
+            },
         ],
     }
 }

@@ -53,7 +53,7 @@ pub use members::{Consistency, ListedMember, MemberList, bootstrap_member_id};
 pub use metric_line::MetricLine;
 pub use own_failures::{RequestCounts, own_failures};
 pub use own_sockets::own_sockets;
-pub use patroni::{parse_patroni_cluster, patroni_prefix, patroni_ranges};
+pub use patroni::{merge_patroni_clusters, parse_patroni_cluster, patroni_prefix, patroni_ranges};
 pub use permissions::GrantedRange;
 pub use quorate_domain::clusters::{Alarm, alarms};
 pub use revision_watch::{MAX_WATCH_RESPONSE_BYTES, RevisionWatch, WatchedRevision};

@@ -1,12 +1,16 @@
-//! Finds and reads Patroni's keys. Scopes are read serializably, so that this works without quorum. The number of keys
-//! is bounded.
+//! Finds and reads Patroni's keys, in the v3 and the v2 store. Scopes are read serializably, so that this works without
+//! quorum. The number of keys is bounded.
 
+mod v2;
 mod values;
+
+pub use v2::merge_patroni_clusters;
 
 use crate::client::MemberClient;
 use crate::error::EtcdError;
 use crate::kv::{GuardedTxn, Pair, PutLease, Range, RangeEnd, Write};
 use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniScope};
+use quorate_domain::etcd::version::Version;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,6 +23,9 @@ const MAX_KEYS_PER_PREFIX: i64 = 10_000;
 const MAX_SCOPES: usize = 50;
 /// Allows for 100 nodes.
 const MAX_KEYS_PER_SCOPE: i64 = 110;
+
+/// The namespace, the scope and the Citus group.
+type ScopeName<'a> = (&'a str, &'a str, Option<u32>);
 
 #[quorate_macros::boxed_futures]
 impl MemberClient {
@@ -38,18 +45,35 @@ impl MemberClient {
         namespaces: &[String],
         deadline: Duration,
     ) -> Result<Vec<PatroniCluster>, EtcdError> {
-        let mut known_prefixes: Vec<String> = namespaces.iter().map(|namespace| namespace_prefix(namespace)).collect();
-        known_prefixes.push(DEFAULT_NAMESPACE.into());
+        self.find_patroni_clusters_on(None, namespaces, deadline).await
+    }
+
+    /// Like [`Self::find_patroni_clusters`], without the request to the v2 API if the member's `version` has none.
+    pub async fn find_patroni_clusters_on(
+        &self,
+        version: Option<Version>,
+        namespaces: &[String],
+        deadline: Duration,
+    ) -> Result<Vec<PatroniCluster>, EtcdError> {
+        let v3 = self.v3_patroni_clusters(namespaces, deadline).await?;
+        if !version.is_none_or(Version::can_serve_v2) {
+            return Ok(v3);
+        }
+        // A caller that allows `deadline` in total must still get the clusters on the v3 API.
+        let v2 = self.search_v2_patroni_clusters(namespaces, deadline / 2).await;
+        Ok(merge_patroni_clusters(v3, v2.unwrap_or_default()))
+    }
+
+    async fn v3_patroni_clusters(
+        &self,
+        namespaces: &[String],
+        deadline: Duration,
+    ) -> Result<Vec<PatroniCluster>, EtcdError> {
+        let known_prefixes = namespace_prefixes(namespaces);
         let keys = self.list_patroni_candidate_keys(&known_prefixes, deadline).await?;
 
-        let found = keys.iter().filter_map(|key| key.strip_suffix("/config")).filter_map(|directory| {
-            let initialized = keys.contains(&format!("{directory}/{INITIALIZE_KEY}"));
-            Some((format!("{directory}/"), split_scope_directory(directory, &known_prefixes, initialized)?))
-        });
-        let found: Vec<_> = found.take(MAX_SCOPES).collect();
-
         let mut clusters = Vec::new();
-        for (prefix, name) in found {
+        for (prefix, name) in scopes_among(&keys, &known_prefixes) {
             let pairs = self.read_ranges(&patroni_ranges(&prefix), None, deadline).await?;
             clusters.push(ScopeKeys::new(&prefix, &pairs).cluster(name));
         }
@@ -71,7 +95,7 @@ impl MemberClient {
     }
 
     /// Deletes the key of any leader other than `leader`, which the running primary then acquires, and sets the pause.
-    /// Returns the number of changed keys. The writes have no guard, so no client may be connected.
+    /// Returns the number of changed v3 keys. The writes have no guard, so no client may be connected.
     pub async fn keep_patroni_state(
         &self,
         prefix: &str,
@@ -103,7 +127,12 @@ impl MemberClient {
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
         let prefix = scope.prefix();
         let ranges = patroni_ranges(&prefix).map(|range| Range { serializable: false, ..range });
-        let pairs = self.read_ranges(&ranges, None, deadline).await?;
+        let pairs = match self.read_ranges(&ranges, None, deadline).await {
+            // The linearizable read has brought the member's v2 store up to date too.
+            Ok(_) if scope.uses_v2_api => self.v2_pairs(&prefix, deadline).await?,
+            Err(error) if scope.uses_v2_api && error.is_denied() => self.v2_pairs(&prefix, deadline).await?,
+            result => result?,
+        };
         Ok(ScopeKeys::new(&prefix, &pairs).cluster((&scope.namespace, &scope.scope, scope.group)).nodes)
     }
 
@@ -158,6 +187,21 @@ pub fn parse_patroni_cluster(prefix: &str, pairs: &[Pair]) -> Option<PatroniClus
     (keys.has("config") && keys.has(INITIALIZE_KEY)).then(|| keys.cluster(name))
 }
 
+/// The key prefix and the name of each Patroni cluster among `keys`.
+fn scopes_among<'a>(keys: &'a BTreeSet<String>, known_prefixes: &[String]) -> Vec<(String, ScopeName<'a>)> {
+    let found = keys.iter().filter_map(|key| key.strip_suffix("/config")).filter_map(|directory| {
+        let initialized = keys.contains(&format!("{directory}/{INITIALIZE_KEY}"));
+        Some((format!("{directory}/"), split_scope_directory(directory, known_prefixes, initialized)?))
+    });
+    found.take(MAX_SCOPES).collect()
+}
+
+/// The key prefixes of `namespaces` and of the default namespace.
+fn namespace_prefixes(namespaces: &[String]) -> Vec<String> {
+    let prefixes = namespaces.iter().map(|namespace| namespace_prefix(namespace)).chain([DEFAULT_NAMESPACE.to_owned()]);
+    Vec::from_iter(prefixes.collect::<BTreeSet<String>>())
+}
+
 /// Converts a namespace to a key prefix. As in Patroni, `db` and `/db` both become `/db/`.
 fn namespace_prefix(namespace: &str) -> String {
     namespace
@@ -172,7 +216,7 @@ fn split_scope_directory<'a>(
     directory: &'a str,
     known_prefixes: &[String],
     initialized: bool,
-) -> Option<(&'a str, &'a str, Option<u32>)> {
+) -> Option<ScopeName<'a>> {
     let split =
         |path: &'a str| path.rfind('/').map(|index| path.split_at(index + 1)).filter(|(_, name)| !name.is_empty());
     let (parent, name) = split(directory)?;

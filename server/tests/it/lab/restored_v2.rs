@@ -3,6 +3,7 @@
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use super::{LabEnv, TIMEOUT};
+use quorate_domain::operations::acceptance::PATRONI_OUTAGE;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::ETCD_3_5;
 use quorate_testkit::json::ValueExt;
@@ -155,7 +156,7 @@ async fn soak_v2_keys_that_cannot_be_kept_fail_a_check_until_their_loss_is_accep
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_patroni_on_the_v2_api_keeps_its_configuration_through_a_quorum_recovery() {
+async fn soak_patroni_on_the_v2_api_is_protected_in_a_restore_and_keeps_its_configuration_in_a_recovery() {
     let cluster = cluster_with_v2(ETCD_3_5, 3).await;
     let (lab, address) = (&cluster.env.lab, &cluster.host(0).address);
     lab.install(cluster.host(0), &["patroni", "postgresql", "python3-etcd"]).await;
@@ -189,6 +190,21 @@ async fn soak_patroni_on_the_v2_api_keeps_its_configuration_through_a_quorum_rec
     let state =
         async || [v2(&cluster, 0, "keys/service/pg/config").await, v2(&cluster, 0, "keys/service/pg/initialize").await];
     wait_for_primary().await;
+    let found = cluster.get("/patroni").await;
+    assert!(found[0]["uses_v2_api"] == true && found[0]["nodes"][0]["role"] == "leader", "{found}");
+
+    let restore = json!({"cluster": cluster.id, "snapshot": cluster.take_verified_snapshot_id().await});
+    let unpaused = cluster.plan("restore_in_place", restore.clone()).await;
+    assert_eq!(unpaused["checks"].find_by("name", PATRONI_OUTAGE.check.name())["verdict"], "fail");
+    patch(r#"{"pause":true}"#).await;
+    cluster.run_and_proceed("restore_in_place", restore).await;
+    let restored = cluster.get("/patroni").await;
+    assert!(restored[0]["uses_v2_api"] == true && restored[0]["paused"] == true, "{restored}");
+    wait_for_primary().await;
+    patch(r#"{"pause":null}"#).await;
+    wait_for_primary().await;
+    assert!(!cluster.exec(0, "journalctl -u patroni -o cat").await.to_lowercase().contains("demot"));
+
     patch(r#"{"maximum_lag_on_failover":4242}"#).await;
     let before = state().await;
     assert!(text(&before[0]["node"]["value"]).contains("4242"), "{before:?}");
@@ -201,6 +217,7 @@ async fn soak_patroni_on_the_v2_api_keeps_its_configuration_through_a_quorum_rec
         cluster.exec(0, &metrics).await.contains("\netcd_server_has_leader 0")
     })
     .await;
+    assert_eq!(cluster.get("/patroni").await[0]["scope"], "pg", "the search needs no quorum");
     cluster.recover_quorum_with_first_hosts(1).await;
 
     let renewed = async || {

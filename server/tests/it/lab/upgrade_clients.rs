@@ -59,7 +59,7 @@ async fn soak_v2_keys_block_the_upgrade_with_the_v2_api_disabled_unless_checks_a
     cluster.run("edit_settings", edit_flags_params(&cluster, json!({"enable-v2": ""}))).await;
     let mut params = cluster.upgrade_params(ETCD_3_7);
     let failure = describe_failed_check(&cluster, params.clone()).await;
-    assert!(failure.contains("Patroni cluster /service/old"), "{failure}");
+    assert!(failure.contains("1 key: /service/"), "{failure}");
 
     params["ignore_client_checks"] = json!(true);
     cluster.run("upgrade_cluster", params).await;

@@ -4,6 +4,7 @@
 mod leased;
 mod reader;
 mod reading;
+mod v2_patroni;
 
 use super::Clusters;
 use crate::audit::AuditDraft;
@@ -15,6 +16,7 @@ use quorate_domain::clusters::ClusterView;
 use quorate_domain::clusters::applications::list::ApplicationList;
 use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::patroni::{KnownPatroni, PatroniNode};
+use quorate_domain::etcd::version::Version;
 use quorate_domain::keys::Key;
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
 use quorate_domain::{ClusterId, HostId, Problem, SnapshotId, Timestamp};
@@ -65,8 +67,11 @@ struct Schedule {
 fn fingerprint(view: &ClusterView) -> u64 {
     let leader = view.leader_member().and_then(|leader| leader.status.as_ref());
     let position = leader.map(|status| (status.revision.0, status.raft_term.0));
+    // A write to the v2 store changes no revision.
+    let with_v2 = leader.filter(|status| status.version.parse::<Version>().is_ok_and(Version::can_serve_v2));
+    let index = with_v2.map(|status| status.raft_index.0);
     let members = view.members.iter().fold(0, |all, member| all ^ member.id.0);
-    let state = (position, members, view.tolerance.voters, &view.cluster_id_hex, &view.operation);
+    let state = (position, index, members, view.tolerance.voters, &view.cluster_id_hex, &view.operation);
     BuildHasherDefault::<DefaultHasher>::default().hash_one(state)
 }
 
@@ -156,10 +161,11 @@ impl Clusters {
         let view = self.latest_view(id).ok().filter(|view| is_comparable(view));
         let polled = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision.0));
         self.expected(id, |record| {
-            // An idle cluster is not read again, because its revision shows that no key has changed.
+            // An idle cluster is not read again, because its revision shows that no v3 key has changed.
             let is_current = record.data.as_ref().is_some_and(|data| Some(data.count.revision) == polled);
             let known = record.known_patroni.clone()?;
-            let read_at = if is_current { self.now() } else { known.read_at };
+            let runs_on_v2 = known.clusters.iter().any(|it| it.scope.uses_v2_api && !it.nodes.is_empty());
+            let read_at = if is_current && !runs_on_v2 { self.now() } else { known.read_at };
             Some(Private::new(Some(id.clone()), KnownPatroni { read_at, ..known }))
         })
     }

@@ -96,6 +96,11 @@ impl Version {
         issues.filter(|text| text.starts_with("--force-new-cluster")).collect()
     }
 
+    /// Whether a member with `enable-v2` serves the v2 API.
+    pub fn can_serve_v2(self) -> bool {
+        self.major_minor() < (3, 6)
+    }
+
     /// Whether a keys-only range response omits lease IDs, because etcd serves it from its in-memory index.
     pub fn keys_only_omits_leases(self) -> bool {
         self.major_minor() >= (3, 7)

@@ -1,6 +1,6 @@
 //! Interprets the values of one Patroni cluster's keys. Roles and lag are the ones that `patronictl list` shows.
 
-use super::INITIALIZE_KEY;
+use super::{INITIALIZE_KEY, ScopeName};
 use crate::kv::Pair;
 use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniRole, PatroniScope};
 use serde_json::Value;
@@ -23,7 +23,7 @@ impl<'a> ScopeKeys<'a> {
         self.0.get(name.as_bytes()).and_then(|pair| serde_json::from_slice(&pair.value).ok()).unwrap_or_default()
     }
 
-    pub fn cluster(&self, (namespace, scope, group): (&str, &str, Option<u32>)) -> PatroniCluster {
+    pub fn cluster(&self, (namespace, scope, group): ScopeName<'_>) -> PatroniCluster {
         let config = self.json("config");
         let is_quorum = setting(&config["synchronous_mode"]) == "quorum";
         let is_standby = ["host", "port", "restore_command"]

@@ -3,6 +3,7 @@
 use quorate_etcd::etcd_client::{Txn, TxnOp};
 use quorate_etcd::{Consistency, EndpointTransport, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION};
+use quorate_testkit::http::http_client;
 use quorate_testkit::until::until;
 use std::path::Path;
 use std::time::Duration;
@@ -50,6 +51,7 @@ async fn patroni_scopes_are_found_by_their_configuration() {
     cluster.wait_for_leader_among(&[0]).await;
     let client = cluster.client(0);
     assert_eq!(client.patroni_scopes(&[], CALL_TIMEOUT).await.expect("none"), []);
+    assert_eq!(client.v2_modified_index("/service/", CALL_TIMEOUT).await, None);
     for (key, value) in [
         ("/service/pg-main/config", r#"{"ttl":20,"loop_wait":5,"retry_timeout":7,"failsafe_mode":true}"#),
         ("/service/pg-main/leader", "db1"),
@@ -89,6 +91,38 @@ async fn patroni_is_found_in_citus_groups_and_other_namespaces() {
     }
     assert_eq!(scope_names(&[]).await, both[1..], "a large keyspace is not searched");
     assert_eq!(scope_names(&["db".into()]).await, both);
+}
+
+#[tokio::test]
+async fn patroni_is_found_on_the_api_on_which_its_nodes_run() {
+    let cluster = EtcdCluster::start_with_flags(VERSION, 1, &["--enable-v2".into()]).await;
+    cluster.wait_for_leader_among(&[0]).await;
+    let client = cluster.client(0);
+    assert_eq!(client.v2_modified_index("/db/a b/", CALL_TIMEOUT).await, Some(0));
+
+    for (name, value) in
+        [("config", r#"{"pause":true}"#), ("initialize", "1"), ("leader", "db1"), ("members/db1", "{}")]
+    {
+        let url = format!("{}/v2/keys/db/a%20b/{name}", cluster.member(0).client_url());
+        let request = http_client().put(url).header("content-type", "application/x-www-form-urlencoded");
+        assert!(request.body(format!("value={value}")).send().await.expect("a response").status().is_success());
+    }
+    assert!(client.v2_modified_index("/db/a b/", CALL_TIMEOUT).await >= Some(4));
+    let put_v3 = async |name: &str| {
+        client.canary_put(format!("/db/a b/{name}").as_bytes(), b"{}", CALL_TIMEOUT).await.expect("put");
+    };
+    put_v3("config").await;
+    put_v3("initialize").await;
+
+    let found = client.patroni_clusters(&[], CALL_TIMEOUT).await.expect("clusters");
+    let [(scope, nodes)] = found.as_slice() else { panic!("{found:?}") };
+    assert!(scope.uses_v2_api && scope.paused && scope.prefix() == "/db/a b/", "{scope:?}");
+    assert!(nodes[0].name == "db1" && nodes[0].role.is_leader(), "{nodes:?}");
+    assert_eq!(client.v2_patroni_clusters(&["db".into()], CALL_TIMEOUT).await.expect("clusters")[0].nodes, *nodes);
+
+    put_v3("members/db1").await;
+    let scopes = client.patroni_scopes(&[], CALL_TIMEOUT).await.expect("scopes");
+    assert_eq!(Vec::from_iter(scopes.iter().map(|scope| scope.uses_v2_api)), [false]);
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ use futures::future::select_ok;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniScope};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, MemberView, Scheme};
+use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::acceptance::{NO_GATEWAY, PATRONI_OUTAGE};
 use quorate_domain::operations::{OperationKind, OperationParams, Outage};
 use quorate_rules::clusters::patroni;
@@ -60,12 +61,12 @@ impl Planner {
         member: &ClusterMemberRecord,
     ) -> Result<Vec<PatroniCluster>, CallError> {
         let target = MemberTarget::from(member);
+        let known = self.clusters.last_known_members(&cluster.id);
+        let version = known.iter().filter_map(|view| view.status.as_ref()?.version.parse::<Version>().ok()).min();
         let query = async {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
-            client
-                .find_patroni_clusters(&self.patroni_namespaces(&cluster.name).await, QUERY_TIMEOUT)
-                .await
-                .map_err(CallError::from)
+            let namespaces = self.patroni_namespaces(&cluster.name).await;
+            client.find_patroni_clusters_on(version, &namespaces, QUERY_TIMEOUT).await.map_err(CallError::from)
         };
         timeout(QUERY_TIMEOUT + self.pool.distance_allowance(member.host.as_ref()), query)
             .await
@@ -108,8 +109,8 @@ impl Planner {
             && params.settings.flags.get("enable-grpc-gateway").is_some_and(|value| value == "false")
         {
             let message = "Patroni reaches etcd through the gRPC gateway, and demotes its primary without it";
-            plan.checks
-                .extend(scopes.iter().map(|scope| NO_GATEWAY.failure(scope.name(), message, "Keep the gateway on")));
+            let on_v3 = scopes.iter().filter(|scope| !scope.uses_v2_api);
+            plan.checks.extend(on_v3.map(|scope| NO_GATEWAY.failure(scope.name(), message, "Keep the gateway on")));
         }
 
         if kind == OperationKind::EnableTls {

@@ -39,8 +39,11 @@ pub(crate) async fn patroni_checks(
         Ok((clusters, auth_is_enabled)) => {
             let login_required_by =
                 path.iter().copied().find(|etcd| auth_is_enabled && etcd_requires_login_for_lease_renewal(*etcd));
-            let check =
-                |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| patroni_check(&scope, &nodes, login_required_by);
+            let v2_removed_by = path.iter().copied().find(|etcd| !etcd.can_serve_v2());
+            let check = |(scope, nodes): (PatroniScope, Vec<PatroniNode>)| match scope.uses_v2_api {
+                true => v2_patroni_check(&scope, &nodes, v2_removed_by),
+                false => patroni_check(&scope, &nodes, login_required_by),
+            };
             clusters.into_iter().map(check).map(|check| BROKEN_CLIENTS.apply(check, overridden)).collect()
         }
         Err(error) => {
@@ -89,9 +92,25 @@ fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], login_required_by:
     Check::new(PATRONI_VERSION_CHECK, scope.name(), verdict, message, PATRONI_UPGRADE_ADVICE)
 }
 
+/// `removed_by` is the first release on the path without the v2 API. The v3 authentication does not apply to that API.
+fn v2_patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], removed_by: Option<Version>) -> Check {
+    let Some(etcd) = removed_by.filter(|_| !nodes.is_empty()) else { return patroni_check(scope, nodes, None) };
+    let message = format!("{}: etcd {etcd} has no v2 API, so PostgreSQL would become read-only", describe_nodes(nodes));
+    Check::new(PATRONI_VERSION_CHECK, scope.name(), Verdict::Fail, message, "Replace Patroni's etcd section with etcd3")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn running_patroni_on_the_v2_api_fails_the_check_only_for_a_release_without_that_api() {
+        let (scope, nodes) = (crate::shared::patroni::sample_scope(), [PatroniNode::default()]);
+        let verdict = |nodes: &[PatroniNode], removed_by| v2_patroni_check(&scope, nodes, removed_by).verdict;
+        let removed_by = Some(Version::new(3, 6, 18));
+        assert_eq!(verdict(&nodes, removed_by), Verdict::Fail);
+        assert_eq!([verdict(&nodes, None), verdict(&[], removed_by)], [Verdict::Pass; 2]);
+    }
 
     #[test]
     fn patroni_check_fails_only_if_patroni_is_too_old_and_etcd_requires_authentication() {

@@ -100,8 +100,8 @@ pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<Stri
 /// Returns the warning to show before members with TLS restart. While such a member stops, its JSON gateway briefly
 /// answers with the gRPC code `Unknown`. Patroni retries only `Unavailable` (patroni/patroni#3118).
 pub fn tls_restart_warning(scopes: &[PatroniScope]) -> Option<String> {
-    let commands: Vec<String> =
-        scopes.iter().filter(|scope| !scope.paused).map(|scope| scope.command("pause")).collect();
+    let at_risk = scopes.iter().filter(|scope| !scope.paused && !scope.uses_v2_api);
+    let commands: Vec<String> = at_risk.map(|scope| scope.command("pause")).collect();
     (!commands.is_empty()).then(|| {
         format!(
             "In rare cases, Patroni demotes its primary when an etcd member with TLS stops. To prevent this, run {} \
@@ -127,7 +127,7 @@ pub fn reboot_warnings(scopes: &[PatroniScope], outage: WriteOutage, uses_tls: b
     let warning = |scope: &PatroniScope| {
         let risk = match outage {
             WriteOutage::Seconds(seconds) if seconds < scope.retry_timeout => {
-                uses_tls.then_some("in rare cases when an etcd member with TLS stops")?
+                (uses_tls && !scope.uses_v2_api).then_some("in rare cases when an etcd member with TLS stops")?
             }
             _ => "while etcd accepts no writes",
         };

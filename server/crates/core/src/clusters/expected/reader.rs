@@ -2,6 +2,7 @@
 
 use super::leased::LeasedRanges;
 use super::reading;
+use super::v2_patroni::V2Patroni;
 use quorate_domain::Timestamp;
 use quorate_etcd::pager::KeyRange;
 use quorate_etcd::{EtcdError, MemberClient};
@@ -24,6 +25,7 @@ pub(super) struct DataReader {
     pub key_count_error: Option<String>,
     readable: Option<Vec<KeyRange>>,
     leased: LeasedRanges,
+    v2_patroni: V2Patroni,
 }
 
 #[quorate_macros::boxed_futures]
@@ -94,7 +96,8 @@ impl DataReader {
         }
         let Some(readable @ [_, ..]) = self.readable.as_deref() else { return Ok(None) };
 
-        let result = reading::read(client, expected, readable, &mut self.leased, is_key_count_due, now).await;
+        let (leased, v2_patroni) = (&mut self.leased, &mut self.v2_patroni);
+        let result = reading::read(client, expected, readable, leased, v2_patroni, is_key_count_due, now).await;
         let listed =
             result.as_ref().ok().filter(|reading| reading.key_count.as_ref().is_some_and(KeyCount::is_complete));
         if is_key_count_due || listed.is_some() {

@@ -1,6 +1,7 @@
 //! Reads from one member what a comparison with the expected data needs. No value is read, apart from Patroni's state.
 
 use super::leased::LeasedRanges;
+use super::v2_patroni::V2Patroni;
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::patroni::PatroniCluster;
 use quorate_domain::etcd::version::Version;
@@ -31,6 +32,7 @@ pub(super) async fn read(
     expected: &Expected,
     readable: &[KeyRange],
     leased: &mut LeasedRanges,
+    v2_patroni: &mut V2Patroni,
     is_key_count_due: bool,
     now: Timestamp,
 ) -> Result<DataReading, EtcdError> {
@@ -62,6 +64,10 @@ pub(super) async fn read(
     }
 
     reading.patroni = member.patroni_clusters(&patroni).await?;
+    if member.version.is_some_and(Version::can_serve_v2) {
+        let on_v2 = v2_patroni.read(client, expected).await?;
+        reading.patroni = quorate_etcd::merge_patroni_clusters(reading.patroni, on_v2);
+    }
     reading.last_revision =
         client.range(&Range { serializable: true, ..probe }, TIMEOUT).await?.revision.unsigned_abs();
     Ok(reading)

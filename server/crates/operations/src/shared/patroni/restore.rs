@@ -1,4 +1,5 @@
 //! Keeps a restore from changing Patroni's primary. A snapshot has an earlier leader key, and lacks a later pause.
+//! A cluster on the v2 API needs nothing, because `restoring::v2` carries its current keys over.
 
 use crate::plan::effect::{Effect, PatroniState};
 use crate::plan::steps::ReversibleActions;
@@ -12,7 +13,8 @@ pub(crate) fn keep_state(scopes: &[PatroniScope], plan: &mut Plan) {
         leader: scope.leader.clone(),
         paused: scope.paused,
     };
-    let scopes: Vec<_> = scopes.iter().filter(|scope| scope.paused || scope.leader.is_some()).map(state).collect();
+    let has_state = |scope: &&PatroniScope| !scope.uses_v2_api && (scope.paused || scope.leader.is_some());
+    let scopes: Vec<_> = scopes.iter().filter(has_state).map(state).collect();
     let opening = plan.steps.iter().position(|step| step.confirmation.is_some());
     let (Some(cluster), Some(index), false) = (plan.closed_cluster().cloned(), opening, scopes.is_empty()) else {
         return;

@@ -89,16 +89,11 @@ fn evaluate_v2_store(store: &V2Store, first_3_6_release: Version, overridden: bo
 }
 
 fn describe_keys(keys: &[String]) -> String {
-    let joined = |names: BTreeSet<&str>| {
-        let more = (names.len() > MAX_NAMES_SHOWN).then_some("…");
-        names.into_iter().take(MAX_NAMES_SHOWN).chain(more).collect::<Vec<_>>().join(", ")
-    };
-    let top_level_keys =
-        joined(keys.iter().map(|key| key.match_indices('/').nth(1).map_or(&key[..], |(at, _)| &key[..=at])).collect());
-    let patroni = joined(keys.iter().filter_map(|key| key.strip_suffix("/initialize")).collect());
-    let patroni =
-        if patroni.is_empty() { patroni } else { format!(", including the state of Patroni cluster {patroni}") };
-    format!("{} {}: {top_level_keys}{patroni}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })
+    let top_level: BTreeSet<&str> =
+        keys.iter().map(|key| key.match_indices('/').nth(1).map_or(&key[..], |(at, _)| &key[..=at])).collect();
+    let more = (top_level.len() > MAX_NAMES_SHOWN).then_some("…");
+    let names = top_level.into_iter().take(MAX_NAMES_SHOWN).chain(more).collect::<Vec<_>>().join(", ");
+    format!("{} {}: {names}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })
 }
 
 fn directories(member: &ClusterMember, config: &MemberConfig) -> [String; 2] {
@@ -192,10 +187,7 @@ mod tests {
         assert_eq!(verdicts(&live, current, false), [Verdict::Fail]);
         assert_eq!(verdicts(&live, current, true), [Verdict::Warn]);
         assert_eq!(verdicts(&live, Version::new(3, 6, 11), true), [Verdict::Warn, Verdict::Fail]);
-        assert_eq!(
-            describe_keys(&live.keys),
-            "3 keys: /flag, /service/, including the state of Patroni cluster /service/pg"
-        );
+        assert_eq!(describe_keys(&live.keys), "3 keys: /flag, /service/");
 
         let empty_directories = V2Store { keys: Vec::new(), used: true };
         assert_eq!(verdicts(&empty_directories, current, false), [Verdict::Pass]);
