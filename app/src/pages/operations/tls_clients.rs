@@ -44,10 +44,11 @@ pub(super) fn clients_panel(id: OperationId, is_waiting: Memo<bool>) -> AnyView 
     let pause = memo(move || commands(&clusters(), "pause --wait"));
     let resume = memo(move || commands(&clusters(), "resume --wait"));
     let is_outdated = memo(move || clusters().iter().flat_map(|cluster| &cluster.nodes).any(PatroniNode::skips_login));
+    let uses_v2_api = memo(move || clusters().iter().any(|it| it.scope.uses_v2_api && !it.nodes.is_empty()));
     let content = move || {
         let (pause, resume) = (pause.get(), resume.get());
         if is_waiting.get() {
-            let steps = (!pause.is_empty()).then(|| patroni_steps(pause, resume, is_outdated.get()));
+            let steps = (!pause.is_empty()).then(|| patroni_steps(pause, resume, is_outdated.get(), uses_v2_api.get()));
             view! { {clients(survey, task, refresh)}{steps} }.boxed()
         } else if resume.is_empty() {
             ().into_any()
@@ -133,7 +134,8 @@ fn row(client: &SurveyedClient) -> Row {
     Row { key: format!("{} {}", client.name, client.address), cells }
 }
 
-fn patroni_steps(pause: String, resume: String, is_outdated: bool) -> AnyView {
+fn patroni_steps(pause: String, resume: String, is_outdated: bool, uses_v2_api: bool) -> AnyView {
+    let v2 = uses_v2_api.then_some(" A node that stays on the v2 API needs the same TLS settings in its etcd section.");
     let upgrade = is_outdated.then(|| {
         format!(" {PATRONI_UPGRADE_ADVICE} before that restart, because authentication needs it on a current etcd.")
     });
@@ -142,7 +144,7 @@ fn patroni_steps(pause: String, resume: String, is_outdated: bool) -> AnyView {
             <h2>"Restart Patroni"</h2>
             <p>"1. Pause Patroni on one node. Without the pause, a restart of Patroni stops PostgreSQL."</p>
             <CopyBox text=pause label="Pause command"/>
-            <p>"2. On each node, install the certificate and the new etcd3 section, and restart Patroni."{upgrade}</p>
+            <p>"2. On each node, install the certificate and the new etcd3 section, and restart Patroni."{v2}{upgrade}</p>
             <CopyBox text="systemctl restart patroni" label="Restart command"/>
             <p>"3. Close plain HTTP, and resume Patroni when the operation is done. A paused Patroni does not fail over, \
              so if you close plain HTTP later, resume it now and pause it again then."</p>

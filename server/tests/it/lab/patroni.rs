@@ -25,6 +25,8 @@ pub(super) struct Patroni {
     postgres_bin_dir: PathBuf,
     /// The ports of the REST API and of PostgreSQL.
     ports: [u16; 2],
+    /// `etcd3`, or `etcd` for the v2 API.
+    section: &'static str,
     patroni_process: Option<Child>,
     psql_session: Option<Child>,
 }
@@ -39,15 +41,20 @@ impl Patroni {
     }
 
     pub(super) async fn start(bin_dir: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
-        Self::start_with(bin_dir, endpoints, login, None).await
+        Self::start_with(bin_dir, "etcd3", endpoints, login, None).await
+    }
+
+    pub(super) async fn start_on_v2(bin_dir: PathBuf, endpoints: &[String]) -> Self {
+        Self::start_with(bin_dir, "etcd", endpoints, None, None).await
     }
 
     pub(super) async fn start_with_tls(bin_dir: PathBuf, endpoints: &[String], issued: &Value) -> Self {
-        Self::start_with(bin_dir, endpoints, Some(PATRONI_ETCD_LOGIN), Some(issued)).await
+        Self::start_with(bin_dir, "etcd3", endpoints, Some(PATRONI_ETCD_LOGIN), Some(issued)).await
     }
 
     async fn start_with(
         bin_dir: PathBuf,
+        section: &'static str,
         endpoints: &[String],
         login: Option<(&str, &str)>,
         issued: Option<&Value>,
@@ -61,6 +68,7 @@ impl Patroni {
             bin_dir,
             postgres_bin_dir: postgres_bin_dir.expect("initdb"),
             ports: listeners.map(|listener| listener.local_addr().expect("address").port()),
+            section,
             patroni_process: None,
             psql_session: None,
         };
@@ -88,7 +96,9 @@ impl Patroni {
              postgresql:\n  listen: 127.0.0.1:{port}\n  connect_address: 127.0.0.1:{port}\n  data_dir: {directory}/data\n  \
              bin_dir: {bin}\n  pgpass: {directory}/pgpass\n  parameters: {{unix_socket_directories: {directory}}}\n  \
              authentication: {{superuser: {{username: postgres}}, replication: {{username: replicator}}}}\n{}",
-            Connection { endpoints, directory, login, omitted_files: &[] }.patroni()
+            Connection { endpoints, directory, login, omitted_files: &[] }
+                .patroni()
+                .replace("etcd3:", &format!("{}:", self.section))
         );
         fs::write(self.dir.path().join("patroni.yml"), configuration).expect("written");
         let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("log");
@@ -116,9 +126,13 @@ impl Patroni {
 
     /// Works even if the configuration names no working member, unlike `patronictl`.
     pub(super) async fn pause_through_api(&self) {
-        let request = http_client().patch(format!("http://127.0.0.1:{}/config", self.ports[0]));
-        assert!(request.body(r#"{"pause": true}"#).send().await.expect("a response").status().is_success());
+        self.patch_config(r#"{"pause": true}"#).await;
         until(TIMEOUT, "Patroni pauses", async || self.log().contains("PAUSE:")).await;
+    }
+
+    pub(super) async fn patch_config(&self, change: &'static str) {
+        let request = http_client().patch(format!("http://127.0.0.1:{}/config", self.ports[0]));
+        assert!(request.body(change).send().await.expect("a response").status().is_success());
     }
 
     /// Whether Patroni has a connection to the member at this address.

@@ -80,7 +80,7 @@ fn differs_materially(a: &Expected, b: &Expected) -> bool {
     let failing_since = |record: &Expected| record.failure.as_ref().map(|failure| failure.since);
     (a.data.is_some(), a.operations_seen, failing_since(a)) != (b.data.is_some(), b.operations_seen, failing_since(b))
         || (&a.tolerance, &a.patroni, &a.data_losses) != (&b.tolerance, &b.patroni, &b.data_losses)
-        || (&a.failover, &a.patroni_leases) != (&b.failover, &b.patroni_leases)
+        || a.failover != b.failover
 }
 
 impl Tracker {

@@ -51,9 +51,8 @@ impl Operations {
         let waits = summary.state == OperationState::Waiting && summary.kind == OperationKind::EnableTls.name();
         let Some(cluster) = summary.cluster.as_ref().filter(|_| waits) else { return Ok(None) };
 
-        let leases = self.clusters.expected(cluster, |record| record.patroni_leases.clone());
         let planner = self.engine()?.planner();
-        let survey = planner.tls_clients(cluster, &leases, summary.started_at, self.clock.now()).await?;
+        let survey = planner.tls_clients(cluster, summary.started_at, self.clock.now()).await?;
         Ok(Some(Private::new(Some(cluster.clone()), survey).shown_to(rights)))
     }
 }

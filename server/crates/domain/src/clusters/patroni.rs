@@ -119,9 +119,6 @@ pub struct PatroniNode {
     pub nosync: bool,
     /// Whether the node's tags keep it from becoming the leader.
     pub nofailover: bool,
-    /// The lease of the member key, or 0.
-    #[serde(skip)]
-    pub lease: i64,
 }
 
 impl KnownPatroni {

@@ -18,7 +18,7 @@ const MAX_NAMES: usize = 20;
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ClientStatus {
-    /// The client would lose access.
+    /// The client would lose access, or is a Patroni node of which no restart is visible.
     NotMoved,
     /// The console has no evidence.
     Unknown,
@@ -67,7 +67,7 @@ impl ClientStatus {
 }
 
 impl ClientSurvey {
-    /// Fails if a client is known not to have moved.
+    /// Fails if a client counts as not moved.
     pub fn check(&self) -> Option<Check> {
         let names = list_names(self.clients.iter().filter(|client| client.status == ClientStatus::NotMoved))?;
         let message = format!("These clients still use plain HTTP, and would lose access: {names}");

@@ -91,7 +91,6 @@ fn node(name: &str, role: PatroniRole, pair: &Pair, leader_position: Option<u64>
         pending_restart: is_on(&member["pending_restart"]),
         nosync: is_excluded(&member["tags"], "nosync", "sync_priority"),
         nofailover: is_excluded(&member["tags"], "nofailover", "failover_priority"),
-        lease: pair.lease,
     }
 }
 

@@ -20,7 +20,6 @@ pub use loss::{BackupsBeforeLoss, DataLoss, DataLossKind, VolumeChange};
 pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
 pub use tolerance::{ExpectedTolerance, ExpectedVoter};
 
-use super::patroni::leases::NodeLeases;
 use quorate_domain::clusters::applications::list::ApplicationList;
 use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::patroni::KnownPatroni;
@@ -59,7 +58,6 @@ pub struct Expected {
     pub failover: BTreeMap<String, ExpectedFailover>,
     /// `None` until the keys have been read.
     pub known_patroni: Option<KnownPatroni>,
-    pub patroni_leases: NodeLeases,
 }
 
 /// Each attempt to read the keys has failed, from `since` to `until`.
@@ -230,7 +228,6 @@ impl Expected {
             let next = failover.get(&prefix).copied().unwrap_or_default().compare(cluster, observed);
             self.failover.insert(prefix, next);
         }
-        self.patroni_leases = self.patroni_leases.follow(&reading.patroni, observed.now);
         self.known_patroni = Some(KnownPatroni { clusters: reading.patroni.clone(), read_at: observed.now });
     }
 
@@ -242,7 +239,7 @@ impl Expected {
     /// Forgets all that was read from the keys, except for the open losses.
     pub fn forget_keys(&mut self) {
         self.outline = None;
-        (self.data, self.patroni, self.failover, self.known_patroni, self.patroni_leases) = Default::default();
+        (self.data, self.patroni, self.failover, self.known_patroni) = Default::default();
     }
 
     pub fn applications(&self) -> ApplicationList {

@@ -1,7 +1,6 @@
 //! The effect of a write outage on Patroni, which demotes its primary if it cannot renew the leader key for `retry_timeout`
 //! (see "Dynamic Configuration Settings" in its documentation), unless `failsafe_mode` is on and it reaches all replicas.
 
-pub mod leases;
 pub mod placement;
 pub mod reboot;
 pub mod removal;

@@ -1,11 +1,9 @@
-//! The clients that closing plain HTTP, or enabling authentication, would cut off. A client is called moved or not
-//! moved only on evidence.
+//! The clients that closing plain HTTP, or enabling authentication, would cut off. A client is called moved only on
+//! evidence. Patroni's primary is at stake, so a Patroni node also needs evidence to pass before plain HTTP closes.
 
 #[cfg(test)]
 mod tests;
 
-use crate::clusters::patroni::leases::NodeLeases;
-use quorate_domain::Timestamp;
 use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniScope};
 use quorate_domain::etcd::auth::EtcdAuth;
 use quorate_domain::keys::Key;
@@ -37,22 +35,29 @@ pub struct ClientConnection {
     pub traffic: Traffic,
 }
 
-/// Judges the clients of a migration to TLS that began at `started_at`.
+/// Judges the clients of a migration to TLS. `has_restarted` says whether a node's process is younger than the
+/// migration, or `None` if the process is not visible.
 pub fn before_closing_http(
     connections: &[ClientConnection],
     patroni: &[PatroniCluster],
-    leases: &NodeLeases,
-    started_at: Timestamp,
+    has_restarted: impl Fn(&PatroniNode) -> Option<bool>,
 ) -> Vec<SurveyedClient> {
     let has_plain_patroni = connections.iter().any(|connection| connection.traffic == Traffic::PlainPatroni);
+    // Such a node can be behind NAT, and Patroni's traffic from any other address can then be its own.
+    let mut nodes = patroni.iter().flat_map(|cluster| &cluster.nodes);
+    let has_unconnected_node = nodes.any(|node| !connections.iter().any(|connection| connection.may_belong_to(node)));
+
     judge(connections, patroni, |client| match client.node {
-        Some((scope, node)) => client.node_transport(leases.has_restarted(scope, node, started_at), has_plain_patroni),
+        Some((_, node)) => client.node_transport(has_restarted(node), has_plain_patroni),
+        None if client.count(Traffic::PlainPatroni) > 0 && !has_unconnected_node => {
+            (ClientStatus::NotMoved, "Plain traffic of a Patroni node that the console has not found in etcd.".into())
+        }
         None => client.transport(),
     })
 }
 
-/// Judges the clients while authentication is off. None is known to have moved: etcd checks no login then, and a
-/// restart proves nothing, because Patroni also takes a login at a reload.
+/// Judges the clients while authentication is off. No v3 client is known to have moved: etcd checks no login then,
+/// and a restart proves nothing, because Patroni also takes a login at a reload.
 pub fn before_authentication(
     connections: &[ClientConnection],
     patroni: &[PatroniCluster],
@@ -60,7 +65,9 @@ pub fn before_authentication(
 ) -> Vec<SurveyedClient> {
     let has_user = auth.users.iter().any(|user| Some(&user.name) != auth.console_user.as_ref());
     judge(connections, patroni, |client| {
-        if client.node.map_or(has_user, |(scope, _)| !auth.writers(&Key::raw(&scope.prefix())).is_empty()) {
+        if client.node.is_some_and(|(scope, _)| scope.uses_v2_api) {
+            (ClientStatus::Moved, "It uses the v2 API, to which this authentication does not apply.".into())
+        } else if client.node.map_or(has_user, |(scope, _)| !auth.writers(&Key::raw(&scope.prefix())).is_empty()) {
             (ClientStatus::Unknown, "etcd checks no login while authentication is off.".into())
         } else {
             (ClientStatus::NotMoved, "No etcd user would give it access.".into())
@@ -150,29 +157,25 @@ impl Client<'_> {
     }
 
     /// Patroni reads its endpoints and certificates only at its start, and cannot have started with HTTPS before the
-    /// members served it. Only a proxy in between could have moved without a restart.
+    /// members served it.
     fn node_transport(&self, has_restarted: Option<bool>, has_plain_patroni: bool) -> (ClientStatus, String) {
-        let is_direct = if self.connections.is_empty() {
-            has_plain_patroni
-        } else {
-            self.count(Traffic::PlainPatroni) > 0 || self.count(Traffic::Tls) == 0
-        };
-        let unknown = |reason: &str| (ClientStatus::Unknown, reason.to_owned());
-
-        match has_restarted {
-            Some(false) if is_direct => {
-                (ClientStatus::NotMoved, "It has not restarted since the operation began.".to_owned())
-            }
-            _ if self.uses_only_tls() && !has_plain_patroni => self.transport(),
-            Some(false) => unknown("It has not restarted since the operation began, but it may use a proxy."),
-            Some(true) => unknown(
+        if self.uses_only_tls() && !has_plain_patroni {
+            return self.transport();
+        }
+        let (status, reason) = match has_restarted {
+            Some(true) => (
+                ClientStatus::Unknown,
                 "It has restarted. Its TLS settings are not visible, because Patroni uses the advertised HTTP URLs \
                  until they close.",
             ),
-            None => {
-                unknown("The console did not know this node when the operation began, so a restart is not visible.")
-            }
-        }
+            Some(false) => (ClientStatus::NotMoved, "It has not restarted since the operation began."),
+            None => (
+                ClientStatus::NotMoved,
+                "No restart is visible, because no registered host shows its process. If you have restarted it with \
+                 TLS settings, register its host or accept the check.",
+            ),
+        };
+        (status, reason.to_owned())
     }
 
     fn with(&self, (status, reason): (ClientStatus, String)) -> SurveyedClient {

@@ -36,7 +36,9 @@ impl MaintenanceInspection {
             self.add_patroni(cluster, &lookups, &registered);
         }
         for (host, lookup) in self.hosts.iter().zip(&lookups) {
-            if lookup.runs_patroni && nodes.iter().all(|node| lookup.place(node, &registered) != Placement::Here) {
+            if lookup.patroni_age.is_some()
+                && nodes.iter().all(|node| lookup.place(node, &registered) != Placement::Here)
+            {
                 self.checks.push(reboot::unknown_process_check(&host.summary.name));
             }
         }

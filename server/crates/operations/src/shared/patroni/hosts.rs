@@ -45,7 +45,7 @@ impl Planner {
             .filter(|id| replies.iter().any(|(replied, nodes)| replied == *id && has(nodes, Placement::Here)));
         Ok(NodeSearch {
             clusters: used.cloned().collect(),
-            runs_patroni: lookup.runs_patroni,
+            runs_patroni: lookup.patroni_age.is_some(),
             has_silent_clusters: replies.len() < clusters.len(),
             has_unplaced_nodes: has(&nodes, Placement::Unknown),
         })
@@ -62,7 +62,7 @@ impl Planner {
         let mut lookup = HostLookup { own: known_addresses(std::slice::from_ref(host)), ..HostLookup::default() };
         let output = self.run_patroni_lookup(host, nodes).await.unwrap_or_default();
 
-        lookup.runs_patroni = output.lines().any(|line| line == "running");
+        lookup.patroni_age = output.lines().filter_map(|line| line.strip_prefix("running=")?.parse::<u64>().ok()).max();
         for (name, address) in output.lines().filter_map(|line| line.split_once(' ')) {
             lookup.resolved.entry(name.to_owned()).or_default().insert(address.to_owned());
         }

@@ -18,7 +18,8 @@ pub enum Placement {
 /// The evidence from one host. Names are resolved there, because the console's DNS can differ.
 #[derive(Clone, Debug, Default)]
 pub struct HostLookup {
-    pub runs_patroni: bool,
+    /// The age of the oldest Patroni process in seconds; `None` if none runs.
+    pub patroni_age: Option<u64>,
     /// The host's own names and addresses, in lowercase.
     pub own: BTreeSet<String>,
     /// The addresses of each DNS name.
@@ -47,6 +48,13 @@ impl HostLookup {
     }
 }
 
+/// The age of the node's Patroni process in seconds, if one of the hosts has shown it. Nothing in etcd shows a restart:
+/// Patroni also takes a new lease when its `ttl` changes or the lease has expired, and has none on the v2 API.
+pub fn process_age(node: &PatroniNode, lookups: &[HostLookup], registered: &BTreeSet<String>) -> Option<u64> {
+    let own = lookups.iter().filter(|lookup| lookup.place(node, registered) == Placement::Here);
+    own.filter_map(|lookup| lookup.patroni_age).max()
+}
+
 /// Whether the node has a name or an address of `host`. This contacts no host, so it is a hint, not a safety check.
 pub fn resembles_host(node: &PatroniNode, host: &HostSummary) -> bool {
     let reported = host.facts.iter().flat_map(|facts| facts.addresses.iter().chain([&facts.hostname]));
@@ -64,6 +72,16 @@ mod tests {
     }
 
     #[test]
+    fn process_age_comes_only_from_the_host_of_the_node() {
+        let host = |own, patroni_age| HostLookup { patroni_age, own: set(own), ..HostLookup::default() };
+        let lookups = [host("db1", Some(900)), host("db2", Some(5)), host("db3", None)];
+        let age = |name: &str| {
+            process_age(&PatroniNode { name: name.into(), ..Default::default() }, &lookups, &set("db1 db2 db3"))
+        };
+        assert_eq!(["db1", "db2", "db3", "db4"].map(age), [Some(900), Some(5), None, None]);
+    }
+
+    #[test]
     fn node_is_placed_by_its_addresses_and_then_by_its_name() {
         let dns = [
             ("a.test", "fd00::9 10.0.0.1"),
@@ -72,7 +90,7 @@ mod tests {
             ("nat.test", "10.9.9.9"),
         ];
         let resolved = dns.into_iter().map(|(name, addresses)| (name.to_owned(), set(addresses))).collect();
-        let lookup = HostLookup { runs_patroni: true, own: set("db1 10.0.0.1"), resolved };
+        let lookup = HostLookup { patroni_age: None, own: set("db1 10.0.0.1"), resolved };
 
         for (name, address, expected) in [
             ("pg", "10.0.0.1", Here),
