@@ -120,7 +120,7 @@ test("who of Patroni uses the cluster is in sight, and what a gap means to it in
     await open(page, `/clusters/${cluster.id}`);
     const patroni = page.getByRole("region", { name: "Patroni" });
     await expect(patroni.getByRole("row", { name: /pg-main db1 20 s 2 s off.*Replica available/ })).toBeVisible({ timeout: 30_000 });
-    await expect(patroni.getByRole("row", { name: /db2 pg-main Replica .*streaming 512 B 4\.1\.5/ })).toBeVisible();
+    await expect(patroni.getByRole("row", { name: /db2 pg-main Replica .*streaming 512 B .*4\.1\.5/ })).toBeVisible();
     await shotsWideAndNarrow(page, "patroni");
     await openTab(page, "Maintenance");
     await page.getByRole("link", { name: "Rolling restart" }).click();

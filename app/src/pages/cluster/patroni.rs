@@ -23,12 +23,13 @@ const SCOPE_COLUMNS: [Column; 7] = [
     Column::text("Namespace"),
 ];
 
-const NODE_COLUMNS: [Column; 6] = [
+const NODE_COLUMNS: [Column; 7] = [
     Column::text("Node"),
     Column::text("Scope"),
     Column::text("Role"),
     Column::text("State"),
     Column::number("Lag"),
+    Column::number("Replay lag"),
     Column::text("Version"),
 ];
 
@@ -104,7 +105,11 @@ fn scope_row(cluster: &PatroniCluster) -> Row {
 fn node_rows(cluster: &PatroniCluster) -> Vec<Row> {
     let row = |node: &PatroniNode| {
         let state = if node.state.is_empty() { "unknown" } else { node.state.as_str() };
-        let notes = [(node.pending_restart, "pending restart"), (node.nofailover, "nofailover")];
+        let notes = [
+            (node.pending_restart, "pending restart"),
+            (node.nofailover, "nofailover"),
+            (node.exceeds_lag_limit, "lag above the failover limit"),
+        ];
         let note = Vec::from_iter(notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note)).join(", ");
         Row {
             key: format!("{}{}", cluster.scope.prefix(), node.name),
@@ -118,6 +123,7 @@ fn node_rows(cluster: &PatroniCluster) -> Vec<Row> {
                 Cell::Text(node.role.to_string()),
                 Cell::badge(if node.works() { Tone::Ok } else { Tone::Risk }, state),
                 node.lag_bytes.map_or(Cell::Empty, Cell::bytes),
+                node.replay_lag_bytes.map_or(Cell::Empty, Cell::bytes),
                 node.version.map_or(Cell::Empty, |version| Cell::Text(version.to_string())),
             ],
         }

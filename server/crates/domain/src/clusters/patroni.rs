@@ -107,18 +107,27 @@ pub struct PatroniNode {
     pub version: Option<Version>,
     /// The names or addresses in the node's PostgreSQL and REST API URLs.
     pub addresses: Vec<String>,
-    /// The replication state if the node reports one, or else the state of PostgreSQL.
+    /// The replication state if the node reports one, or else the state of PostgreSQL. A leader that is still
+    /// in recovery is `promoting`.
     pub state: String,
     /// The WAL that the node lacks, in bytes; null for the leader, and if a position is unknown.
     pub lag_bytes: Option<u64>,
+    /// The WAL that the node has not replayed, in bytes; null like `lag_bytes`, and before Patroni 4.1.
+    pub replay_lag_bytes: Option<u64>,
+    /// Whether `lag_bytes` is above `maximum_lag_on_failover`.
+    #[serde(default)]
+    pub exceeds_lag_limit: bool,
     /// PostgreSQL's timeline; null if it is unknown.
     pub timeline: Option<u64>,
     /// Whether a changed setting needs a restart of PostgreSQL.
     pub pending_restart: bool,
-    /// Whether the node's tags keep it from becoming a synchronous replica.
+    /// Whether the node's tags, or `synchronous_cross_site`, keep it from becoming a synchronous replica.
     pub nosync: bool,
     /// Whether the node's tags keep it from becoming the leader.
     pub nofailover: bool,
+    /// Whether synchronous mode keeps this replica from becoming the leader, because it can lack commits.
+    #[serde(default)]
+    pub out_of_sync: bool,
 }
 
 impl KnownPatroni {
@@ -140,9 +149,10 @@ impl NamesKeys for Vec<PatroniCluster> {
 }
 
 impl PatroniCluster {
-    /// Whether a replica receives WAL and may become the leader.
+    /// Whether a replica receives WAL, and Patroni would promote it.
     pub fn has_failover_candidate(&self) -> bool {
-        let can_take_over = |node: &PatroniNode| !node.role.is_leader() && !node.nofailover && node.works();
+        let is_excluded = |node: &PatroniNode| node.nofailover || node.exceeds_lag_limit || node.out_of_sync;
+        let can_take_over = |node: &PatroniNode| !node.role.is_leader() && node.works() && !is_excluded(node);
         // Without a leader, an old primary looks like a replica.
         self.scope.leader.is_some() && self.nodes.iter().any(can_take_over)
     }

@@ -6,6 +6,8 @@ use quorate_domain::clusters::patroni::{PatroniCluster, PatroniNode, PatroniRole
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+const DEFAULT_MAX_LAG_BYTES: u64 = 1 << 20;
+
 /// The pairs by their keys below the cluster's prefix.
 pub(super) struct ScopeKeys<'a>(BTreeMap<&'a [u8], &'a Pair>);
 
@@ -58,10 +60,20 @@ impl<'a> ScopeKeys<'a> {
             false => PatroniRole::SyncStandby,
         };
 
-        let leader_position = self.leader_position();
+        // In quorum mode, any replica can win with the votes of the synchronous ones.
+        let has_votes = is_quorum && !synchronous.is_empty();
+        let leader = scope.leader.as_ref().map(|name| self.json(&format!("members/{name}"))).unwrap_or_default();
+        let limits = Limits {
+            leader_position: self.leader_position(),
+            max_lag: setting(&config["maximum_lag_on_failover"]).parse().unwrap_or(DEFAULT_MAX_LAG_BYTES),
+            needs_synchronous_role: is_synchronous && sync["leader"].is_string() && !has_votes,
+            cross_site: setting(&config["synchronous_cross_site"]),
+            leader_site: leader["site"].as_str(),
+        };
+
         let nodes = self.0.iter().filter_map(|(key, pair)| {
             let name = String::from_utf8_lossy(key.strip_prefix(b"members/")?);
-            Some(node(&name, role(&name), pair, leader_position))
+            Some(node(&name, role(&name), pair, &limits))
         });
         let nodes = nodes.collect();
         PatroniCluster { scope, nodes }
@@ -74,23 +86,56 @@ impl<'a> ScopeKeys<'a> {
     }
 }
 
-fn node(name: &str, role: PatroniRole, pair: &Pair, leader_position: Option<u64>) -> PatroniNode {
+/// What Patroni compares a replica with.
+struct Limits<'a> {
+    leader_position: Option<u64>,
+    max_lag: u64,
+    needs_synchronous_role: bool,
+    cross_site: String,
+    leader_site: Option<&'a str>,
+}
+
+impl Limits<'_> {
+    /// Whether a replica at `site` may become synchronous.
+    fn allows_site(&self, site: Option<&str>) -> bool {
+        match self.cross_site.as_str() {
+            _ if self.leader_site.is_none() => true,
+            "local_only" => site == self.leader_site,
+            "remote_only" => site.is_some() && site != self.leader_site,
+            _ => true,
+        }
+    }
+}
+
+fn node(name: &str, role: PatroniRole, pair: &Pair, limits: &Limits<'_>) -> PatroniNode {
     let member: Value = serde_json::from_slice(&pair.value).unwrap_or_default();
     let text = |field: &str| member[field].as_str();
-    let replication_state = text("replication_state").filter(|_| role != PatroniRole::Leader);
-    let positions = leader_position.zip(position(&member["xlog_location"])).filter(|_| !role.is_leader());
+    let state = match role {
+        PatroniRole::Leader if text("role") == Some("promoted") => Some("promoting"),
+        PatroniRole::Leader => text("state"),
+        _ => text("replication_state").or(text("state")),
+    };
+    let leader_position = limits.leader_position.filter(|_| !role.is_leader());
+    let lag = |field: &str| Some(leader_position?.saturating_sub(position(&member[field])?));
+    // A failover considers the received WAL, because a promotion replays it first. Each new position of the leader wakes
+    // the replicas, which then publish theirs, so steady writes cause no apparent lag.
+    let lag_bytes = lag("xlog_location");
 
     PatroniNode {
         name: name.to_owned(),
         role,
         version: text("version").and_then(|version| version.parse().ok()),
         addresses: ["conn_url", "api_url"].into_iter().filter_map(text).filter_map(url_address).collect(),
-        state: replication_state.or(text("state")).unwrap_or_default().to_owned(),
-        lag_bytes: positions.map(|(leader, own)| leader.saturating_sub(own)),
+        state: state.unwrap_or_default().to_owned(),
+        lag_bytes,
+        replay_lag_bytes: lag("replay_lsn"),
+        exceeds_lag_limit: lag_bytes.is_some_and(|lag| lag > limits.max_lag),
         timeline: member["timeline"].as_u64(),
         pending_restart: is_on(&member["pending_restart"]),
-        nosync: is_excluded(&member["tags"], "nosync", "sync_priority"),
+        nosync: is_excluded(&member["tags"], "nosync", "sync_priority")
+            || !(role.is_leader() || limits.allows_site(text("site"))),
         nofailover: is_excluded(&member["tags"], "nofailover", "failover_priority"),
+        out_of_sync: limits.needs_synchronous_role && role == PatroniRole::Replica,
     }
 }
 
@@ -165,6 +210,52 @@ mod tests {
             assert_eq!(cluster.scope.synchronous_mode_strict, is_strict, "{config}");
             assert_eq!(Vec::from_iter(cluster.nodes.iter().map(|node| node.role)), roles, "{config}");
         }
+    }
+
+    /// A cluster with the leader `a` at site `x`, and the replica `b`.
+    fn with_replica(config: Value, sync_standby: Value, replica: Value) -> PatroniCluster {
+        cluster(&[
+            ("config", config),
+            ("leader", json!("a")),
+            ("status", json!({"optime": 9 << 20})),
+            ("sync", json!({"leader": "a", "sync_standby": sync_standby})),
+            ("members/a", json!({"state": "running", "role": "promoted", "site": "x"})),
+            ("members/b", replica),
+        ])
+    }
+
+    #[test]
+    fn replica_is_a_candidate_only_if_patroni_would_promote_it() {
+        for (config, sync_standby, lag, expected) in [
+            (json!({}), Value::Null, 1 << 20, true),
+            (json!({}), Value::Null, (1 << 20) + 1, false),
+            (json!({"maximum_lag_on_failover": "4194304"}), Value::Null, 3 << 20, true),
+            (json!({"maximum_lag_on_failover": 0}), Value::Null, 1, false),
+            (json!({"synchronous_mode": true}), json!("b"), 0, true),
+            (json!({"synchronous_mode": true}), json!("c"), 0, false),
+            (json!({"synchronous_mode": "quorum"}), json!("c"), 0, true),
+            (json!({"synchronous_mode": "quorum"}), Value::Null, 0, false),
+        ] {
+            let replica = json!({"replication_state": "in archive recovery", "xlog_location": (9 << 20) - lag, "replay_lsn": 1 << 20});
+            let cluster = with_replica(config.clone(), sync_standby, replica);
+            assert_eq!(cluster.has_failover_candidate(), expected, "{config} with lag {lag}");
+            assert_eq!(cluster.nodes[1].replay_lag_bytes, Some(8 << 20));
+            assert_eq!(cluster.nodes[0].state, "promoting");
+        }
+    }
+
+    #[test]
+    fn replica_at_an_excluded_site_never_becomes_synchronous() {
+        let excluded = |mode: &str| {
+            [json!("x"), json!("y"), Value::Null].map(|site| {
+                let cluster = with_replica(json!({"synchronous_cross_site": mode}), Value::Null, json!({"site": site}));
+                assert!(!cluster.nodes[0].nosync);
+                cluster.nodes[1].nosync
+            })
+        };
+        assert_eq!(excluded("local_only"), [false, true, true]);
+        assert_eq!(excluded("remote_only"), [true, false, true]);
+        assert_eq!(excluded("prefer_local"), [false; 3]);
     }
 
     #[test]

@@ -35,9 +35,10 @@ fn leader_finding(prefix: &str, since: Timestamp) -> Finding {
 
 fn replica_finding(prefix: &str, since: Timestamp) -> Finding {
     let problem = format!("This Patroni cluster has had no replica that can take over since {}.", minute(since));
-    about(Code::PatroniReplicaLost, prefix, problem)
-        .with_impact("PostgreSQL cannot fail over.")
-        .with_advice("Start or repair a replica. If you removed the last replica on purpose, accept the loss.")
+    about(Code::PatroniReplicaLost, prefix, problem).with_impact("PostgreSQL cannot fail over.").with_advice(
+        "Start or repair a replica. Patroni promotes none that lags by more than maximum_lag_on_failover. If you \
+             removed the last replica on purpose, accept the loss.",
+    )
 }
 
 fn pause_finding(prefix: &str, since: Timestamp) -> Finding {

@@ -78,7 +78,9 @@ fn patroni_replica_is_lost_only_if_there_was_one_and_until_that_is_accepted() {
 
     let mut excluded = running(&["streaming"]);
     excluded.nodes[1].nofailover = true;
-    for broken in [running(&[]), running(&["running", "start failed"]), excluded] {
+    let mut lagging = running(&["in archive recovery"]);
+    lagging.nodes[1].exceeds_lag_limit = true;
+    for broken in [running(&[]), running(&["running", "start failed"]), lagging, excluded] {
         assert!(!stay(&mut cluster, &running(&["stopped", "in archive recovery"]), 60).0);
         assert!(!stay(&mut cluster, &broken, 4).0, "a restart takes a while");
         assert!(stay(&mut cluster, &broken, 1).0, "{broken:?}");
