@@ -11,6 +11,7 @@ mod claims;
 pub mod cleanup;
 pub mod clients;
 pub mod defrag_schedule;
+pub mod followup;
 pub mod host_history;
 pub mod host_maintenance;
 pub mod host_task;

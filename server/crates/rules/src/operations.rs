@@ -2,6 +2,7 @@
 
 pub mod cleanup;
 pub mod clients;
+pub mod followup;
 pub mod outcome;
 pub mod planned_events;
 pub mod relocation;

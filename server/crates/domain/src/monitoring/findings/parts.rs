@@ -102,7 +102,8 @@ impl Finding {
 
     /// The title without the ID of an operation, which means nothing to a reader.
     pub fn heading(&self) -> String {
-        let is_about_operation = matches!(self.code, FindingCode::OperationPaused | FindingCode::SplitBrain);
+        let is_about_operation =
+            matches!(self.code, Code::OperationPaused | Code::SplitBrain | Code::ApplicationSilent);
         if is_about_operation { self.code.title().to_owned() } else { self.title() }
     }
 

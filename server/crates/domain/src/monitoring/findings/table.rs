@@ -131,6 +131,11 @@ findings! {
     PatroniPaused = "patroni_paused", "Patroni paused", "patroni#findings",
         POLLS.dismissible().hidden_by(&[C::NoQuorum, C::Unreachable]).delays(3, 10),
         ["A Patroni cluster has been paused for an hour outside the console's operations", "Warning", "Run `patronictl resume`"];
+    // The check has already waited for several periods.
+    ApplicationSilent = "application_silent", "Application silent", "applications#silent-applications",
+        from(Backups).dismissible().hidden_by(&[C::NoQuorum, C::Unreachable]).delays(3, 10),
+        ["An application that was regularly active has [not returned](applications.md) after an operation",
+         "Warning", "Correct the client's settings, and restart it"];
     LossDetectionFailed = "loss_detection_failed", "Cannot check for lost keys", "losses#failed-comparison",
         POLLS.hidden_by(&[C::NoQuorum, C::Unreachable, C::LoginFailed]).delays(3, 10),
         ["Each comparison of the keys with their record has failed for five minutes", "Warning", "Correct the quoted error"];
