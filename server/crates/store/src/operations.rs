@@ -5,6 +5,7 @@
 pub(crate) mod approvals;
 mod auto_reclaim;
 pub(crate) mod defrag_schedules;
+pub(crate) mod followups;
 mod lists;
 mod log;
 pub(crate) mod observations;

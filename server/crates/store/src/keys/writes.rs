@@ -12,6 +12,7 @@ use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_rules::keys::OwnWrite;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
+use std::collections::BTreeSet;
 
 /// As long as the longest retention of a continuous backup.
 pub(crate) const KEY_WRITE_RETENTION_DAYS: i64 = 366;
@@ -78,6 +79,16 @@ impl Store {
             }
         }
         Ok(found)
+    }
+
+    /// The highest revisions that the console has written in a cluster.
+    pub async fn key_write_revisions(&self, cluster: &ClusterId) -> Result<BTreeSet<i64>> {
+        let query = sqlx::query(
+            "SELECT revision FROM key_writes INDEXED BY key_writes_by_revision
+             WHERE cluster = ? ORDER BY revision DESC LIMIT 20000",
+        );
+        let rows = self.reader().all(query.bind(cluster.as_str()), READ_ACTION).await?;
+        rows.iter().map(|row| row.cell("revision")).collect()
     }
 
     /// The time from which no transaction is missing. A cluster's records also begin no earlier than the cluster.
