@@ -176,6 +176,7 @@ impl Console {
         self.operations.start_renewal_job(jobs);
         self.operations.start_defrag_schedule_job(jobs);
         self.operations.start_auto_reclaim_job(jobs);
+        self.operations.start_followup_job(jobs);
         self.operations.start_approval_expiry_job(jobs);
         self.notifications.start_delivery_job(jobs);
         self.monitoring.start_jobs();

@@ -250,8 +250,10 @@ impl Monitoring {
         }
         protections.accept(&settings.dismissed);
         tx.set_protections(&record.id, &protections).await?;
-        // Likewise, a later gap is reported again.
+        // Likewise, a later gap or silence is reported again.
         let dismisses_gap = settings.dismissed.contains(&FindingCode::ContinuousBackupGap);
+        let dismisses_silence = settings.dismissed.contains(&FindingCode::ApplicationSilent);
+        settings.dismissed.retain(|code| *code != FindingCode::ApplicationSilent);
         settings.dismissed.retain(|code| {
             !matches!(code, FindingCode::AuthenticationLost | FindingCode::TlsLost | FindingCode::ContinuousBackupGap)
         });
@@ -262,8 +264,11 @@ impl Monitoring {
         } else {
             tx.commit().await?;
         }
-        evaluator.settings.insert(record.id, settings.clone());
+        evaluator.settings.insert(record.id.clone(), settings.clone());
         drop(evaluator);
+        if dismisses_silence {
+            self.operations.dismiss_silent_applications(&record.id).await?;
+        }
         self.read_records().await?;
         self.evaluate().await?;
         Ok(settings)

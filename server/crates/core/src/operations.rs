@@ -10,6 +10,7 @@ mod connection;
 mod consistency;
 mod defrag_schedule;
 mod excluded_members;
+mod followups;
 mod host_locks;
 mod host_tasks;
 mod inventory;
@@ -83,6 +84,7 @@ area! {
         engine: OnceLock<Engine>,
         space_alarms: auto_reclaim::Alarms,
         comparisons: consistency::Comparisons,
+        followups: followups::Followups,
         footprints: leftovers::Footprints,
         host_lock_turns: host_locks::Turns,
         host_task_backoffs: host_tasks::Backoffs,
@@ -187,6 +189,7 @@ impl Operations {
         for cluster in &plan.other_clusters {
             self.authorize_targets(permit, Some(cluster), &[]).await?;
         }
+        self.start_lease_sample(&plan).await?;
         Ok(plan)
     }
 

@@ -55,6 +55,10 @@ impl Event {
         Self { deleted: true, key_value: KeyValue { key, ..KeyValue::default() }.encode_to_vec().into() }
     }
 
+    pub fn key(&self) -> Option<Vec<u8>> {
+        decode::<KeyAndLease>(&self.key_value).ok().map(|key_and_lease| key_and_lease.key)
+    }
+
     /// The ID of the key's lease, if it has one.
     pub fn lease(&self) -> Option<i64> {
         decode::<KeyAndLease>(&self.key_value).ok().map(|key_and_lease| key_and_lease.lease).filter(|lease| *lease != 0)

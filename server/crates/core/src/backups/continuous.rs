@@ -9,6 +9,7 @@ mod key_log;
 mod lease_ttls;
 mod listing;
 mod new_clusters;
+mod recent_writes;
 mod recorder;
 mod rescan;
 mod restore;

@@ -213,6 +213,9 @@ impl Monitoring {
                 .findings
                 .extend(log.filter(|found| !is_restoring || found.code != FindingCode::ContinuousBackupLag));
             evaluation.findings.extend(records.findings(&view.id, &settings.thresholds, now));
+            if records.followups_of(&view.id).any(|followup| followup.is_undecided()) {
+                evaluation.unevaluated_codes.push(FindingCode::ApplicationSilent);
+            }
             evaluation.findings.extend(old_releases.clone().map(|old| Finding { severity: Severity::Advice, ..old }));
             evaluation.findings.extend(backups.get(&view.id).and_then(unverified_snapshot_finding));
             // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings

@@ -10,6 +10,7 @@ use quorate_rules::monitoring::findings::{
     server_certificate_finding, token_expiry_finding, unavailable_storage_finding, unsaved_key_finding,
     unsaved_master_key_finding,
 };
+use quorate_rules::operations::followup::Followup;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ pub(super) struct Records {
     lost_protections: HashMap<ClusterId, Protections>,
     renewal_errors: HashMap<ClusterId, String>,
     auto_reclaim: Vec<(ClusterId, Finding)>,
+    followups: Vec<Followup>,
     pub losses: super::losses::StoredLosses,
     pub storage_findings: Vec<Finding>,
     pub host_findings: Vec<Finding>,
@@ -36,7 +38,12 @@ impl Records {
             .chain(self.renewal_errors.get(cluster).map(|error| failed_renewal_finding(error)))
             .chain(self.auto_reclaim.iter().filter(|(id, _)| id == cluster).map(|(_, finding)| finding.clone()))
             .chain(self.lost_protections.get(cluster).into_iter().flat_map(|record| record.findings(cluster)))
+            .chain(self.followups_of(cluster).filter_map(Followup::finding))
             .collect()
+    }
+
+    pub fn followups_of(&self, cluster: &ClusterId) -> impl Iterator<Item = &Followup> {
+        self.followups.iter().filter(move |followup| followup.cluster.as_ref() == Some(cluster))
     }
 }
 
@@ -59,6 +66,7 @@ impl Monitoring {
         records.host_findings = self.unused_host_findings().await?;
         records.losses = self.read_losses().await?;
         records.auto_reclaim = self.operations.auto_reclaim_findings().await?;
+        records.followups = self.store.open_followups().await?;
         records.lost_protections = self.store.lost_protections().await?;
 
         let since = self.now().plus_millis(-FAILED_RENEWAL_MILLIS);

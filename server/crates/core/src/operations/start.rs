@@ -251,6 +251,7 @@ impl Operations {
         let mut row = engine.new_operation(plan, actor, cluster.clone())?;
         let id = row.id.clone();
         let key_audit = self.keys.bulk_audit_draft(plan, &id, &draft).await?;
+        let followup = self.new_followup(plan, &id).await?;
         let mut detail = format!("{id}, plan {}", &plan.digest()[..12]);
         let mut tx = self.store.begin().await?;
         for (predecessor, inheritance) in &predecessors {
@@ -306,6 +307,9 @@ impl Operations {
             }
             inserted => inserted?,
         }
+        if let Some(followup) = &followup {
+            tx.set_followup(followup).await?;
+        }
         if let Some(owner) = owner.filter(|_| plan.kind() == Some(OperationKind::MaintainHost)) {
             tx.set_lock_owner(&id, &owner).await?;
         }
@@ -316,6 +320,7 @@ impl Operations {
         let (service, engine, started) = (self.clone(), engine.clone(), id.clone());
         run_detached(async move {
             tx.commit().await?;
+            service.followups.reload();
             for (other, entry, progress) in &ended {
                 engine.publish_action(other, entry, progress);
             }

@@ -12,6 +12,7 @@ mod console_restore;
 mod damaged_snapshots;
 mod default_storage;
 mod findings;
+mod followups;
 mod host_trust;
 mod keys;
 mod keys_bulk;
