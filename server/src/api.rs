@@ -133,6 +133,7 @@ fn ordinary_routes() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(operations::list_operations))
         .routes(routes!(operations::get_operation))
         .routes(routes!(operations::get_operation_output))
+        .routes(routes!(operations::list_operation_applications))
         .routes(routes!(operations::stream_operation_events))
         .routes(routes!(operations::list_operation_clients))
         .routes(routes!(operations::proceed_operation))

@@ -79,7 +79,7 @@ enum Command {
     /// Reads the console's URL from QUORATE_URL and an API token from QUORATE_TOKEN, and needs no data directory.
     ///
     /// Exit status: 0 success, 1 error, 2 invalid usage or not confirmed, 3 plan refused, 4 operation paused, 5 cluster
-    /// unhealthy, 6 awaiting approval. `check` has the exit statuses of monitoring plugins.
+    /// unhealthy, 6 awaiting approval, 7 application not back. `check` has the exit statuses of monitoring plugins.
     Ctl(Box<ctl::CtlArgs>),
     /// Migrate the database to this version and exit (serve migrates automatically)
     Migrate,

@@ -1,5 +1,6 @@
 //! The list of operations: unfinished ones first, then the newest.
 
+mod applications;
 pub(crate) mod approvals;
 mod move_status;
 pub(crate) mod operation;

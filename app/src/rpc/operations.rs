@@ -4,6 +4,7 @@ use super::wire::calls;
 use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::cleanup::Leftovers;
 use quorate_domain::operations::clients::ClientSurvey;
+use quorate_domain::operations::followup::ApplicationVerdicts;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
 use quorate_domain::{ApprovalId, ClusterId, OperationId};
@@ -41,6 +42,9 @@ calls! {
     viewer fn operations(cluster: Option<ClusterId>) -> Vec<OperationSummary>;
 
     viewer fn operation(id: OperationId) -> OperationDetail;
+
+    /// Says whether each application is back after the operation.
+    viewer fn application_verdicts(id: OperationId) -> ApplicationVerdicts;
 
     /// Applies a user action such as cancel, retry, skip, roll back or finish manually.
     operator fn apply_action(id: OperationId, choice: OperationAction) -> OperationSummary;

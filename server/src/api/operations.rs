@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::act;
 use quorate_domain::operations::clients::ClientSurvey;
+use quorate_domain::operations::followup::ApplicationVerdicts;
 use quorate_domain::operations::plan::{StartOutcome, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary, OutputLine};
 use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind};
@@ -156,6 +157,21 @@ pub async fn get_operation_output(
 ) -> Result<Json<Vec<OutputLine>>, ApiProblem> {
     let permit = state.console.auth.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
     Ok(Json(state.console.operations.output(&permit, &id, query.after).await?))
+}
+
+/// List the applications after an operation
+///
+/// Says whether each application is back after an operation that can cut clients off. Repeat the request while
+/// `is_waiting` is true.
+#[utoipa::path(get, path = "/api/v1/operations/{id}/applications", tag = "operations",
+    params(("id" = OperationId, Path)), responses((status = 200, body = ApplicationVerdicts)))]
+pub async fn list_operation_applications(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<OperationId>,
+) -> Result<Json<ApplicationVerdicts>, ApiProblem> {
+    let permit = state.console.auth.permit_operation::<act::ViewOperations>(&caller.0, &id).await?;
+    Ok(Json(state.console.operations.application_verdicts(&permit, &id).await?))
 }
 
 /// Stream operation events

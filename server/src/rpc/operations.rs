@@ -7,6 +7,7 @@ use quorate_core::act;
 use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::cleanup::Leftovers;
 use quorate_domain::operations::clients::ClientSurvey;
+use quorate_domain::operations::followup::ApplicationVerdicts;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
 use quorate_domain::{ClusterId, OperationId, Problem, Scope};
@@ -54,6 +55,11 @@ impl Calls for RequestContext {
         let actor = self.actor()?;
         let permit = self.console.auth.permit_operation::<act::ViewOperations>(actor, &id).await?;
         Ok(self.console.operations.operation(&permit, &id).await?)
+    }
+
+    async fn application_verdicts(&self, id: OperationId) -> Result<ApplicationVerdicts, Problem> {
+        let permit = self.console.auth.permit_operation::<act::ViewOperations>(self.actor()?, &id).await?;
+        Ok(self.console.operations.application_verdicts(&permit, &id).await?)
     }
 
     async fn apply_action(&self, id: OperationId, choice: OperationAction) -> Result<OperationSummary, Problem> {

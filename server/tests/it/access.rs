@@ -68,6 +68,7 @@ fn access_table() -> Vec<AccessRule> {
         row("start_operation", "POST /operations", Admin).with_body(start),
         row("get_operation", "GET /operations/op-none", Viewer),
         row("get_operation_output", "GET /operations/op-none/output", Viewer),
+        row("list_operation_applications", "GET /operations/op-none/applications", Viewer),
         row("stream_operation_events", "GET /operations/op-none/events", Viewer),
         row("list_operation_clients", "GET /operations/op-none/clients", Operator),
         row("retry_operation", "POST /operations/op-none/retry", Operator),

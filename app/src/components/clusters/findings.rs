@@ -57,7 +57,9 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
     let Finding { code, subject, .. } = &status.finding;
     let cluster = status.cluster.as_ref();
     Some(match code {
-        C::OperationPaused | C::AutoReclaimStarted => (routes::operation(&subject.parse().ok()?), "View operation"),
+        C::OperationPaused | C::AutoReclaimStarted | C::ApplicationSilent => {
+            (routes::operation(&subject.parse().ok()?), "View operation")
+        }
         C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::SplitBrain => {
             (routes::cluster_backups(cluster?), "View snapshots")
         }

@@ -3,6 +3,7 @@
 //! The steps shown are those of the reviewed plan, updated as they run. A failure shows its reason, the raw output and
 //! the user's options.
 
+use super::applications::applications_panel;
 use super::move_status::move_panel;
 use super::tls_clients::{accept_button, clients_panel};
 use crate::clock::Clock;
@@ -69,6 +70,9 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     let enables_tls = run.with_untracked(|r| r.detail.summary.kind == OperationKind::EnableTls.name());
     let is_waiting = memo(move || run.with(|r| r.detail.summary.state == OperationState::Waiting));
     let clients = (enables_tls && role != Role::Viewer).then(|| clients_panel(id.clone(), is_waiting));
+    let client_risk = run.with_untracked(|r| OperationKind::parse(&r.detail.summary.kind)?.client_risk());
+    let has_ended = memo(move || run.with(|r| !r.detail.summary.state.is_unfinished()));
+    let applications = client_risk.map(|_| applications_panel(id.clone(), has_ended));
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
         {browser_tab_title(title)}
@@ -80,6 +84,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         {run.with_untracked(print_only_header)}
         {status(run)}
         {outcome_note(run, has_old_quorum)}
+        {applications}
         {move || waiting_move.get().map(move_panel)}
         {clients}
         <OperationActions run=run id=id refetch=refetch has_old_quorum=has_old_quorum/>

@@ -13,6 +13,7 @@ pub(super) enum Status {
     Paused = 4,
     Unhealthy = 5,
     AwaitingApproval = 6,
+    NotBack = 7,
 }
 
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use quorate_domain::OperationId;
 use quorate_domain::operations::acceptance::PLAIN_HTTP_CLIENTS;
 use quorate_domain::operations::clients::ClientSurvey;
+use quorate_domain::operations::followup::{ApplicationStatus, ApplicationVerdicts};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationState, OperationSummary, StepState};
 use serde_json::json;
 
@@ -20,6 +21,14 @@ pub(super) enum OperationCommand {
     Show(OperationSelector),
     /// Follow an operation until it ends or pauses
     Wait(OperationSelector),
+    /// Wait until each application is back, silent or unknown after an operation
+    Applications {
+        #[command(flatten)]
+        target: OperationSelector,
+        /// Also fail if an application is unknown, or can be missing from the list
+        #[arg(long)]
+        strict: bool,
+    },
     /// Retry the failed step of a paused operation, or its failed rollback
     Retry(ActionArgs),
     /// Skip the failed step of a paused operation, if the plan allows it
@@ -86,6 +95,10 @@ impl OperationCommand {
                 let id = target.detail(client).await?.summary.id;
                 return follow(client, format, &id, OperationState::Done).await.map(|_| ());
             }
+            Self::Applications { target, strict } => {
+                let verdicts = wait_for_verdicts(client, target.detail(client).await?.summary.id).await?;
+                return show_verdicts(format, &verdicts, strict);
+            }
             Self::Clients(target) => {
                 return show_clients(client, format, &target.detail(client).await?.summary.id).await;
             }
@@ -134,6 +147,49 @@ impl OperationSelector {
         };
         client.get(&format!("/operations/{id}")).await
     }
+}
+
+/// Follows a check to the operation that has taken it over.
+async fn wait_for_verdicts(client: &Client, mut id: OperationId) -> Result<ApplicationVerdicts, Failure> {
+    print::stderr(&format!("Waiting for the applications after {id}."));
+    loop {
+        let verdicts: ApplicationVerdicts = client.get(&format!("/operations/{id}/applications")).await?;
+        if let Some(later) = verdicts.continued_by.clone() {
+            print::stderr(&format!("Operation {later} has taken over the check."));
+            id = later;
+            continue;
+        }
+        if !verdicts.is_waiting {
+            return Ok(verdicts);
+        }
+        let state = client.get::<OperationDetail>(&format!("/operations/{id}")).await?.summary.state;
+        if state.is_unfinished() && !state.is_active() {
+            let message = format!("Operation {id} is paused. Its applications are checked when it has ended.");
+            return Err(Failure::new(Status::Paused, message));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn show_verdicts(format: Format, verdicts: &ApplicationVerdicts, is_strict: bool) -> Result<(), Failure> {
+    let rows = verdicts.applications.iter().map(|application| {
+        let reason = format!("{} {}", application.reason, application.advice);
+        [application.name(), application.status.label().to_owned(), reason]
+    });
+    format.show(verdicts, &table(["APPLICATION", "STATUS", "REASON"], rows))?;
+    if !verdicts.is_checked {
+        print::stderr("The applications are not checked after this operation.");
+    }
+    if verdicts.is_partial {
+        print::stderr("This list can be incomplete.");
+    }
+
+    let (silent, unknown) = (verdicts.count(ApplicationStatus::Silent), verdicts.count(ApplicationStatus::Unknown));
+    if silent > 0 || (is_strict && (unknown > 0 || verdicts.is_partial)) {
+        let message = format!("Not every application is known to be back: {silent} silent, {unknown} unknown.");
+        return Err(Failure::new(Status::NotBack, message));
+    }
+    Ok(())
 }
 
 async fn show_clients(client: &Client, format: Format, id: &OperationId) -> Result<(), Failure> {
@@ -228,4 +284,27 @@ fn step_line(detail: &OperationDetail, index: usize, state: StepState) -> String
     };
     let title = detail.plan.steps.get(index).map_or("", |step| step.title.as_str());
     format!("[{}/{}] {title}: {state}", index + 1, detail.steps.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::clusters::applications::list::ApplicationKind;
+    use quorate_domain::keys::Key;
+    use quorate_domain::operations::followup::CheckedApplication;
+
+    #[test]
+    fn silent_application_fails_and_an_unknown_one_only_if_strict() {
+        let exit_status = |status, is_strict| {
+            let (kind, prefix) = (ApplicationKind::Folder, Key::raw("/orders/"));
+            let application = CheckedApplication { kind, prefix, status, reason: String::new(), advice: String::new() };
+            let verdicts =
+                ApplicationVerdicts { applications: vec![application], is_checked: true, ..Default::default() };
+            show_verdicts(Format::Text, &verdicts, is_strict).err().map(|failure| failure.status)
+        };
+        assert_eq!(exit_status(ApplicationStatus::Back, true), None);
+        assert_eq!(exit_status(ApplicationStatus::Unknown, false), None);
+        assert_eq!(exit_status(ApplicationStatus::Unknown, true), Some(Status::NotBack));
+        assert_eq!(exit_status(ApplicationStatus::Silent, false), Some(Status::NotBack));
+    }
 }
