@@ -26,7 +26,7 @@ pub use head::{HEAD_BYTES, min_file_size};
 pub use page::{MajorMinor, parse_revision};
 pub use reader::Reader;
 pub use streamed::{StreamMetadata, StreamScanner};
-pub use tree::{DatabaseMetadata, cluster_version, entries, members, read_metadata};
+pub use tree::{DatabaseMetadata, cluster_version, consistent_index_offset, entries, members, read_metadata};
 pub use writer::Writer;
 
 /// Random access to a file.

@@ -15,6 +15,7 @@ const MAX_PAGE_BYTES: usize = 32 << 20;
 /// The maximum tree depth, which bounds the walk of a damaged tree. Real etcd trees are about four levels deep.
 pub(crate) const MAX_DEPTH: usize = 24;
 
+const CONSISTENT_INDEX_KEY: &[u8] = b"consistent_index";
 const MEMBERS_BUCKET: &[u8] = b"members";
 /// The maximum number of pages read from the `members` bucket, in case it is damaged.
 const MAX_MEMBER_PAGES: usize = 32;
@@ -32,8 +33,8 @@ pub struct DatabaseMetadata {
 pub async fn read_metadata(file: &impl ReadAt) -> Result<DatabaseMetadata, String> {
     let tree = Tree::open(file).await?;
     let mut metadata = DatabaseMetadata::default();
-    if let Some(meta_page) = tree.find_bucket_leaf(META_BUCKET, Some(b"consistent_index")).await? {
-        let number = Page(&meta_page).get(b"consistent_index").and_then(|value| value.data.try_into().ok());
+    if let Some(meta_page) = tree.find_bucket_leaf(META_BUCKET, Some(CONSISTENT_INDEX_KEY)).await? {
+        let number = Page(&meta_page).get(CONSISTENT_INDEX_KEY).and_then(|value| value.data.try_into().ok());
         metadata.consistent_index = number.map(u64::from_be_bytes);
         metadata.revision = Page(&meta_page).compact_revision();
     }
@@ -44,6 +45,28 @@ pub async fn read_metadata(file: &impl ReadAt) -> Result<DatabaseMetadata, Strin
         metadata.alarms = Alarms::read(Page(&alarms));
     }
     Ok(metadata)
+}
+
+/// Returns the file offset of the consistent index, which has eight big-endian bytes. No checksum covers them.
+pub async fn consistent_index_offset(file: &impl ReadAt) -> Result<u64, String> {
+    let tree = Tree::open(file).await?;
+    // `entries` is the whole page, or an inline bucket in it.
+    let locate = |page: &[u8], entries: &[u8]| {
+        let value = Page(entries).get(CONSISTENT_INDEX_KEY).filter(|value| value.data.len() == size_of::<u64>())?;
+        Some(Page(page).id()? * tree.page_size + (value.data.as_ptr().addr() - page.as_ptr().addr()) as u64)
+    };
+
+    let root = tree.leaf(tree.root, Some(META_BUCKET)).await?;
+    let bucket = Page(&root).get(META_BUCKET).as_ref().and_then(Bucket::from_value);
+    let offset = match bucket {
+        Some(Bucket::Inline(entries)) => locate(&root, entries),
+        Some(Bucket::Root(id)) => {
+            let leaf = tree.leaf(id, Some(CONSISTENT_INDEX_KEY)).await?;
+            locate(&leaf, &leaf)
+        }
+        None => None,
+    };
+    offset.ok_or_else(|| "the database has no consistent index".to_owned())
 }
 
 /// Returns the etcd version of the cluster that wrote the database, if it is recorded.

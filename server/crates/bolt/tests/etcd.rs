@@ -1,7 +1,9 @@
 //! Tests on databases written by real etcd 3.4 and 3.5 members. The streaming and random-access readers must agree with
 //! etcd's own status.
 
-use quorate_bolt::{DatabaseMetadata, ReadAt, StreamMetadata, StreamScanner, read_metadata};
+use quorate_bolt::{
+    DatabaseMetadata, ReadAt, StreamMetadata, StreamScanner, Writer, consistent_index_offset, read_metadata,
+};
 use quorate_etcd::etcd_client::{self, CompactionOptions};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::until::until;
@@ -142,4 +144,20 @@ async fn damaged_database_never_gives_a_wrong_revision() {
         corrupt[page + 20] ^= 1;
     }
     assert_eq!(scanned_revision(&corrupt, 32 * 1024), None);
+}
+
+#[tokio::test]
+async fn consistent_index_is_found_in_an_inline_bucket_on_a_page_and_below_a_branch() {
+    for other_bytes in [0, 1000, 5000] {
+        let mut writer = Writer::new(std::io::Cursor::new(Vec::new())).unwrap();
+        writer.put(b"confState", &vec![b'x'; other_bytes]).unwrap();
+        writer.put(b"consistent_index", &3_u64.to_be_bytes()).unwrap();
+        writer.put(b"term", &vec![b'x'; other_bytes]).unwrap();
+        writer.end_bucket(b"meta").unwrap();
+        let mut file = MemoryFile(writer.finish().unwrap().into_inner());
+
+        let offset = usize::try_from(consistent_index_offset(&file).await.unwrap()).unwrap();
+        file.0[offset..offset + 8].copy_from_slice(&u64::MAX.to_be_bytes());
+        assert_eq!(read_metadata(&file).await.unwrap().consistent_index, Some(u64::MAX), "{other_bytes}");
+    }
 }
