@@ -35,6 +35,7 @@ mod patroni_calls;
 mod pki_calls;
 mod program;
 mod raft_snapshot;
+mod raised_index;
 mod restored_hash;
 mod restored_login;
 mod restored_v2;

@@ -180,6 +180,11 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
             command: format!("# the console adds the newest v2 store of {} to {directory}", V2Copy::list(copies)),
             unless: String::new(),
         },
+        SnapshotWork::RaiseRaftIndex { snap_dir, wal_dir, .. } => EffectView::Run {
+            host,
+            command: format!("# the console raises the Raft index in {snap_dir} and {wal_dir}"),
+            unless: String::new(),
+        },
         SnapshotWork::Release(snapshot) => {
             EffectView::Record { description: format!("delete the console's temporary copy of {}", snapshot.name) }
         }

@@ -46,6 +46,7 @@ pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
     }
     out.push_str(&files::preamble(remaining_steps));
     out.push_str(&pki::preamble(plan));
+    out.push_str(snapshots::preamble(remaining_steps));
     out.push_str(&etcdctl::preamble(plan, remaining_steps));
     for (index, step) in plan.steps.iter().enumerate() {
         let title = format!("{} of {total}: {}", index + 1, step.title);

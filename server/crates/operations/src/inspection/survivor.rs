@@ -5,6 +5,9 @@
 mod read;
 mod wal;
 
+pub(crate) use read::RemoteFile;
+pub(crate) use wal::snapshot_records;
+
 pub use read::{
     DataDirState, inspect_data_dir, stored_members, stored_revision, stored_users, stored_version, wal_dir_of,
 };

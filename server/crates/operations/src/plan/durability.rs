@@ -55,6 +55,7 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         | Effect::Snapshot(SnapshotWork::Upload { path, .. } | SnapshotWork::CopyFromHost { path, .. })
         | Effect::Snapshot(SnapshotWork::AddV2Store { directory: path, .. })
         | Effect::Pki(PkiWork::WriteTrust { path, .. }) => Some(vec![path]),
+        Effect::Snapshot(SnapshotWork::RaiseRaftIndex { snap_dir, wal_dir, .. }) => Some(vec![snap_dir, wal_dir]),
         Effect::Pki(PkiWork::WriteCertificate { certificate, key, .. }) => Some(vec![certificate, key]),
         // `SshKey` runs as the login user, and syncs `authorized_keys` itself.
         Effect::SshKey(_)

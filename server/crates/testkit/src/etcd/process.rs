@@ -82,6 +82,12 @@ impl EtcdProcess {
 
     /// Replaces the data of a one-member cluster with a snapshot, as an operator would by hand, and starts the member.
     pub fn restore(&mut self, snapshot: &Path, token: &str, flags: &[&str]) {
+        self.replace_data(snapshot, token, flags);
+        self.run();
+    }
+
+    /// Like [`Self::restore`], but leaves the member stopped.
+    pub fn replace_data(&mut self, snapshot: &Path, token: &str, flags: &[&str]) {
         self.kill();
         std::fs::remove_dir_all(self.data_dir()).expect("remove the data directory");
         let output = Command::new(self.binary.with_file_name("etcdutl"))
@@ -96,7 +102,6 @@ impl EtcdProcess {
             .output()
             .expect("run etcdutl");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        self.run();
     }
 
     /// From the next start on, listens on `address` but still advertises the client URL.

@@ -73,6 +73,9 @@ impl StepExecutor {
             SnapshotWork::AddV2Store { copies, directory, owner, bump } => {
                 Box::pin(self.add_v2_store(location, copies, (directory, owner), bump.map_or(0, |bump| bump.0))).await
             }
+            SnapshotWork::RaiseRaftIndex { snap_dir, wal_dir, index } => {
+                Box::pin(self.raise_raft_index(location, snap_dir, wal_dir, index.0)).await
+            }
             SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched_path(snapshot)).await {
                 Err(error) if error.kind() != ErrorKind::NotFound => Err(OperationError::Verify(format!(
                     "Cannot delete the console's temporary copy of the snapshot: {error}"

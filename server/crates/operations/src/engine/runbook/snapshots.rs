@@ -11,6 +11,17 @@ use quorate_domain::HostId;
 const AUTH_NOTE: &str = "\necho 'Unlike Quorate, this script restores the users, the passwords and the authentication \
     setting of the snapshot. Correct them before you open the cluster to clients.' >&2";
 
+const LOGINS_NOTE: &str = "echo 'Unlike Quorate, this script cannot raise the Raft index. Afterwards, restart every \
+    client that logs in with a password, or its requests will time out.' >&2\n";
+const HAS_ONE_RAFT_SNAPSHOT_SCRIPT: &str = r#"set -- "$1"/*.snap; [ $# = 1 ]"#;
+const PARTLY_RAISED_MESSAGE: &str = "Quorate has started to raise the Raft index, so the members would differ. Retry \
+    the step in Quorate, or delete the .restore-* directories on all hosts and run the runbook of the whole plan";
+
+/// Says before the first step what the clients will need.
+pub fn preamble(steps: &[Step]) -> &'static str {
+    if has(steps, |work| matches!(work, SnapshotWork::RaiseRaftIndex { .. })) { LOGINS_NOTE } else { "" }
+}
+
 pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
         SnapshotWork::Save { cluster, member, .. } => {
@@ -56,6 +67,11 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
             );
             format!("echo {} >&2", quote(&note))
         }
+        SnapshotWork::RaiseRaftIndex { snap_dir, .. } => format!(
+            "{} </dev/null || {{ echo {} >&2; exit 1; }}",
+            remote_command_from_args(login, &["/bin/sh", "-c", HAS_ONE_RAFT_SNAPSHOT_SCRIPT, "sh", snap_dir]),
+            quote(PARTLY_RAISED_MESSAGE),
+        ),
         SnapshotWork::Release(_) => ":".to_owned(),
     }
 }
@@ -63,10 +79,11 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
 /// Whether a completed step must run again: it verifies the snapshot file, and a remaining step uploads that file. The
 /// console verified its own copy, not the user's.
 pub fn must_verify_again(done: &Step, remaining: &[Step]) -> bool {
-    let has = |steps: &[Step], predicate: fn(&SnapshotWork) -> bool| {
-        let mut actions = steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
-        actions.any(|action| matches!(&action.effect, Effect::Snapshot(work) if predicate(work)))
-    };
     has(std::slice::from_ref(done), |work| matches!(work, SnapshotWork::Fetch(_)))
         && has(remaining, |work| matches!(work, SnapshotWork::Upload { .. }))
+}
+
+fn has(steps: &[Step], predicate: fn(&SnapshotWork) -> bool) -> bool {
+    let mut actions = steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
+    actions.any(|action| matches!(&action.effect, Effect::Snapshot(work) if predicate(work)))
 }

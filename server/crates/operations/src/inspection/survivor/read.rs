@@ -95,11 +95,11 @@ pub fn wal_dir_of(data_dir: &str, wal_dir: Option<&str>) -> String {
     wal_dir.map_or_else(|| format!("{data_dir}/member/wal"), str::to_owned)
 }
 
-struct RemoteFile<'a> {
-    host: &'a Host,
-    path: &'a str,
+pub(crate) struct RemoteFile<'a> {
+    pub host: &'a Host,
+    pub path: &'a str,
     /// Set if a read did not finish, which says nothing about the file.
-    interrupted: &'a OnceLock<RemoteError>,
+    pub interrupted: &'a OnceLock<RemoteError>,
 }
 
 #[async_trait]

@@ -5,7 +5,8 @@
 //! corruption. etcd repairs a torn write but rejects a corrupt WAL.
 //!
 //! It also builds the record that commits the whole WAL. etcd stores the commit index lazily, and `force-new-cluster`
-//! discards the entries after it, although clients may have seen them succeed.
+//! discards the entries after it, although clients may have seen them succeed. Two other records raise the index of a
+//! restored WAL.
 
 use prost::Message;
 use quorate_domain::backups::snapshots::{LogPosition, WalCommit, WalState};
@@ -69,6 +70,8 @@ struct Snapshot {
     index: u64,
     #[prost(uint64, tag = "2")]
     term: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    conf_state: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +104,28 @@ impl WalSummary {
         let torn_checksum = if self.end == WalState::PartialRecord { self.checksum.clone() } else { String::new() };
         Some(WalCommit { segment: segment.to_owned(), offset, frame: frame(&record), torn_checksum })
     }
+}
+
+/// The records with which a member takes a Raft snapshot from its leader, and their offset in the WAL that etcdutl has
+/// written. `head` is the start of that WAL. Whatever follows etcdutl's last record is ignored, so a torn write of these
+/// records does not change the result. `None` if that record is missing or damaged.
+pub fn snapshot_records(head: &[u8], term: u64, index: u64, conf_state: Vec<u8>) -> Option<(u64, Vec<u8>)> {
+    // Frames are aligned to eight bytes, so the parser stops after each of them.
+    let (mut parser, mut words) = (SegmentParser::default(), head.chunks(8));
+    while parser.snapshot.is_none_or(|snapshot| snapshot.index.0 == 0) {
+        if !parser.feed(words.next()?) {
+            return None;
+        }
+    }
+
+    let ((offset, mut crc), mut frames) = (parser.log_end, Vec::new());
+    let snapshot = Snapshot { index, term, conf_state }.encode_to_vec();
+    for (kind, data) in [(SNAPSHOT_RECORD, snapshot), (STATE_RECORD, HardState { term, commit: index }.encode_to_vec())]
+    {
+        crc = crc32c::crc32c_append(crc, &data);
+        frames.extend(frame(&Record { kind, crc, data }));
+    }
+    Some((offset, frames))
 }
 
 fn frame(record: &Record) -> Vec<u8> {
@@ -214,7 +239,7 @@ impl SegmentParser {
             }
             STATE_RECORD => self.commit = Some(JsonU64(HardState::decode(data).map_err(decode_error)?.commit)),
             SNAPSHOT_RECORD => {
-                let Snapshot { index, term } = Snapshot::decode(data).map_err(decode_error)?;
+                let Snapshot { index, term, .. } = Snapshot::decode(data).map_err(decode_error)?;
                 self.snapshot = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
             METADATA_RECORD => {
@@ -326,6 +351,34 @@ mod tests {
         let mut torn = [frame(&Record { kind: CRC_RECORD, crc: 77, data: vec![] }), frame(&record)].concat();
         torn[1024..1536].fill(0);
         assert_eq!(read(&torn, 100).end, WalState::PartialRecord);
+    }
+
+    #[test]
+    fn snapshot_records_continue_a_restored_wal_and_replace_their_own_torn_write() {
+        let (mut restored, mut crc) = (frame(&Record { kind: CRC_RECORD, crc: 0, data: Vec::new() }), 0);
+        for (kind, data) in [
+            (SNAPSHOT_RECORD, Snapshot::default().encode_to_vec()),
+            (ENTRY_RECORD, Entry { term: 1, index: 1 }.encode_to_vec()),
+            (STATE_RECORD, HardState { term: 1, commit: 1 }.encode_to_vec()),
+            (SNAPSHOT_RECORD, Snapshot { index: 1, term: 1, conf_state: vec![8, 7] }.encode_to_vec()),
+        ] {
+            crc = crc32c::crc32c_append(crc, &data);
+            restored.extend(frame(&Record { kind, crc, data }));
+        }
+        let raise = |head: &[u8]| snapshot_records(head, 1, 1 << 50, vec![8, 7]);
+
+        let (offset, records) = raise(&restored).expect("a restored WAL");
+        let summary = read(&[restored.as_slice(), &records].concat(), 64);
+        assert_eq!(
+            (offset, summary.last, summary.commit, summary.end),
+            (restored.len() as u64, position(1, 1 << 50), Some(JsonU64(1 << 50)), WalState::Intact)
+        );
+        for written in 0..=records.len() {
+            let torn = [restored.as_slice(), &records[..written], &[0; 64]].concat();
+            assert_eq!(raise(&torn), Some((offset, records.clone())), "{written} bytes");
+        }
+        assert_eq!(raise(&restored[..restored.len() - 8]), None);
+        assert_eq!(raise(&segment(&[(2, 5)], 5)), None, "no Raft snapshot");
     }
 
     proptest! {

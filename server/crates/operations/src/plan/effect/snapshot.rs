@@ -121,6 +121,8 @@ pub enum SnapshotWork {
     /// Adds the newest of `copies` to the Raft snapshot in `directory` on the lane's host. Copies are missing if the user
     /// has skipped their step.
     AddV2Store { copies: Vec<V2Copy>, directory: String, owner: String, bump: Option<JsonU64> },
+    /// Raises the Raft index of restored data on the lane's host that no etcd has opened.
+    RaiseRaftIndex { snap_dir: String, wal_dir: String, index: JsonU64 },
     /// Deletes the local file that `Fetch` created, after use or on rollback.
     Release(SnapshotRef),
 }
