@@ -33,7 +33,7 @@ export const STEPS = {
   recover: { times: 1, possible: (model) => restorable(model).length > 0, run: recover },
   wipe: { times: 1, run: loseData },
   // Many steps rule a revert out, so most would be refused without the weight.
-  revert: { times: 2, possible: (model) => model.wasRestored, weight: (model) => (model.revertRefusals().length > 0 ? 1 : 5), run: revert },
+  revert: { times: 2, possible: (model) => model.wasRestored, weight: (model) => (model.revertRefusals().length > 0 ? 1 : 5), lowersIndex: true, run: revert },
 };
 
 const restorable = (model) => model.snapshots.filter((source) => model.restoreRefusals(source).length === 0);
@@ -229,7 +229,8 @@ async function loseData(life) {
 async function revert(life) {
   const { cluster, model } = life;
   const disable_authentication = model.replaced.at(-1)?.data.authentication === false;
-  const operation = await cluster.operate("return_from_restore", { disable_authentication, accept: ["earlier_users"] }, { refusals: model.revertRefusals() });
+  const accept = ["earlier_users", "hanging_logins"];
+  const operation = await cluster.operate("return_from_restore", { disable_authentication, accept }, { refusals: model.revertRefusals() });
   if (!operation) return;
 
   await rememberSafetySnapshot(life, operation, model.capture());

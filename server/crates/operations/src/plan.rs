@@ -150,6 +150,9 @@ pub struct Plan {
     /// The last revision of the source of a restore or quorum recovery. A fenced member with a later one has more writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered_revision: Option<JsonU64>,
+    /// The raised Raft index of the restored members. Later restores go above it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub raft_index: Option<JsonU64>,
     /// A failed step starts the rollback instead of pausing the operation. Such a plan has no point of no return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolls_back: bool,
@@ -190,6 +193,7 @@ impl Plan {
             confirm: None,
             logins: Vec::new(),
             recovered_revision: None,
+            raft_index: None,
             rolls_back: false,
             members_before: Vec::new(),
         }

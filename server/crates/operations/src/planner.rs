@@ -135,6 +135,11 @@ pub trait ClusterStore: Send + Sync {
         Ok(RestoreHistory::default())
     }
 
+    /// The highest Raft index that is stored for this cluster, or that an operation has given to any cluster.
+    async fn recorded_raft_index(&self, _cluster: Option<&ClusterId>) -> Result<u64, StoreError> {
+        Ok(0)
+    }
+
     /// The files with which each member last worked, by its name and newest first. Outdated sets are left out.
     async fn known_good_sets(&self, cluster: &ClusterRecord)
     -> Result<BTreeMap<String, Vec<KnownGoodSet>>, StoreError>;

@@ -5,5 +5,6 @@ pub mod console_backup;
 pub mod continuous;
 pub mod good_data;
 pub mod protection;
+pub mod raft_index;
 pub mod restore_history;
 pub mod snapshots;

@@ -251,6 +251,12 @@ impl ClusterStore for ConsoleInventory {
         self.0.store.restore_history(id).await
     }
 
+    async fn recorded_raft_index(&self, cluster: Option<&ClusterId>) -> Result<u64, StoreError> {
+        let last_read =
+            cluster.and_then(|id| self.0.clusters.expected(id, |expected| Some(expected.data.as_ref()?.raft_index())));
+        Ok(self.0.store.highest_restored_raft_index().await?.max(last_read.unwrap_or(0)))
+    }
+
     async fn known_good_sets(
         &self,
         cluster: &ClusterRecord,

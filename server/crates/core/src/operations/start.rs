@@ -436,6 +436,7 @@ mod tests {
             notes: Vec::new(),
             point_of_no_return: None,
             recovered_revision: None,
+            raft_index: None,
             rolls_back: false,
             members_before: Vec::new(),
             other_clusters: Vec::new(),

@@ -99,6 +99,8 @@ checks! {
             "Accept that Kubernetes serves stale data");
     EarlierUsers = "earlier_users", "earlier users",
         EARLIER_USERS = listed(&[Kind::ReturnFromRestore], "Accept the earlier etcd users");
+    HangingLogins = "hanging_logins", "hanging logins" in "disaster-recovery#client-logins",
+        HANGING_LOGINS = listed(&[Kind::ReturnFromRestore], "Accept that these clients must restart");
     StrandedClients = "stranded_clients", "stranded clients",
         STRANDED_CLIENTS = listed(&[Kind::RemoveMember, Kind::ShrinkCluster, Kind::UpdateMemberUrls],
             "Accept that these clients lose their endpoint");

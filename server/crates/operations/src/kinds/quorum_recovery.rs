@@ -21,7 +21,7 @@ use crate::shared::restoring::inspect::{HostInspection, MemberHost};
 use crate::shared::restoring::settings::open_and_loopback_only_configs;
 use crate::shared::restoring::source::Search;
 use crate::shared::restoring::{
-    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config_check,
+    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, logins, smallest_quota, unusable_config_check,
 };
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
@@ -81,23 +81,29 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     let mut relocation = relocation::relocate(&record, &mut params, &mut report)?;
     relocation.plan_certificates(planner, &params, &report).await;
 
-    let mut auth = restoring::RestoredAuth::default();
-    if let Some(snapshot) = &inputs.snapshot {
+    let auth = if let Some(snapshot) = &inputs.snapshot {
         let choice =
             AuthChoice { snapshot_users: params.snapshot_users, disable_authentication: params.disable_authentication };
         let planned =
             restoring::RestoredAuth::for_restore(planner, &record, None, &report.member_hosts, snapshot, choice);
-        auth = Box::pin(planned).await?.with_login(&mut record, &params.token);
-        inputs.auth.clone_from(&auth.change);
+        Box::pin(planned).await?.with_login(&mut record, &params.token)
     } else if params.disable_authentication {
         let message = "A recovery from a surviving member keeps its users and its authentication setting";
         return Err(PlanError::field("disable_authentication", message));
-    }
+    } else {
+        let survivor = source_host(&source).and_then(|host| report.member_host(host));
+        Box::pin(restoring::RestoredAuth::for_survivor(planner, &record, survivor)).await?
+    };
+    inputs.auth.clone_from(&auth.change);
 
     // A database that never had a key stores no revision.
     let recovered_revision = source_revision.or(Some(JsonU64(1)));
     let mut plan = Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? };
     plan.checks.extend(planner.kubernetes_bump_check(&record, params.bump, "Enable the revision bump").await);
+    if auth.has_tokens {
+        let index = logins::raised_index(planner, Some(&record.id), &report.survivors).await?;
+        logins::add_step(&mut plan, &logins::directories_of(&report.member_hosts), &params.token, index);
+    }
     let v2 = restoring::V2Carry {
         member_hosts: &report.member_hosts,
         snapshot: inputs.snapshot.as_ref().or(report.snapshots.first()),

@@ -13,7 +13,7 @@ use crate::shared::provision::login;
 use crate::shared::restoring::inspect::{self, LiveStatus, MemberHost};
 use crate::shared::restoring::source::{self, Search};
 use crate::shared::restoring::{
-    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, RestoredAuth, member_list_check, settings,
+    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, RestoredAuth, logins, member_list_check, settings,
     smallest_quota, unregistered_host_check, unusable_config_check,
 };
 use quorate_domain::backups::snapshots::Snapshot;
@@ -56,6 +56,10 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     let mut plan =
         build_plan(&record, &params, (&snapshot, auth.change.as_ref()), &live, &history, &member_hosts, &unregistered)?;
     plan.checks.extend(planner.kubernetes_bump_check(&record, params.bump, "Enable the revision bump").await);
+    if auth.has_tokens {
+        let index = logins::raised_index(planner, Some(&record.id), &[]).await?;
+        logins::add_step(&mut plan, &logins::directories_of(&member_hosts), &params.token, index);
+    }
     let v2 = restoring::V2Carry {
         member_hosts: &member_hosts,
         snapshot: Some(&snapshot),

@@ -13,6 +13,7 @@ use crate::plan::steps::{ReversibleActions, accounts, binaries};
 use crate::plan::{Lane, Plan, Step, StepRole};
 use crate::planner::Planner;
 use crate::shared::provision::{InspectedHost, Provision, ProvisionHost, login, same_machine_checks};
+use crate::shared::restoring::logins::{self, MemberDirectories};
 use crate::shared::restoring::source::Search;
 use crate::shared::restoring::{self, InheritedAlarms, RestoredAuth, content_guard, etcdutl};
 use ca::InheritedCa;
@@ -58,6 +59,12 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     let wants_backups = params.install.daily_backup || params.install.continuous_backup();
     plan.checks.extend(install_cluster::backup_check(planner, wants_backups).await);
     install_cluster::only_offer_recording(&mut plan, planner.snapshots.recording_obstacle(None, Some(&snapshot)).await);
+    if auth.has_tokens {
+        let index = logins::raised_index(planner, snapshot.owning_cluster(), &[]).await?;
+        let data = params.install.data_dir.as_str();
+        let members = Vec::from_iter(inspection.hosts.iter().map(|host| MemberDirectories { host, data, wal: None }));
+        logins::add_step(&mut plan, &members, &params.install.token, index);
+    }
     let mut plan = auth.add_to(plan);
     plan.notes.extend(restoring::source::log_note(&snapshot));
     search.report(&mut plan, snapshot.revision, requested);
@@ -297,12 +304,13 @@ fn steps(
         })
     };
     let guard = etcdutl_guard(&install.source, &installed_etcdutl);
-    steps.push(hosts.step("prepare", "Upload and restore the snapshot", |member_host| {
+    let prepare = hosts.step("prepare", "Upload and restore the snapshot", |member_host| {
         with_spec(member_host, &|spec| {
             let actions = guard.clone().then(spec.prepare(&snapshot_ref, has_checksum));
             Lane { unless: Some(spec.is_prepared()), ..member_host.lane(actions) }
         })
-    }));
+    });
+    steps.push(prepare.with_role(StepRole::Prepare));
     steps.push(install_cluster::write_files(install, hosts, target, InitialState::Existing));
     steps.push(hosts.step("place", "Move the restored data into place", |member_host| {
         with_spec(member_host, &|spec| hosts.place_data_lane(member_host, spec.move_into_place()))

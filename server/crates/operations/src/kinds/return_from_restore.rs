@@ -16,7 +16,7 @@ use crate::shared::membership;
 use crate::shared::provision::login;
 use crate::shared::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
 use crate::shared::restoring::{
-    RestoredAuth, member_list_check, ports, unregistered_host_check, unusable_config_check,
+    RestoredAuth, logins, member_list_check, ports, unregistered_host_check, unusable_config_check,
 };
 use futures::future::join_all;
 use quorate_bolt::MajorMinor;
@@ -73,7 +73,19 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> 
             .await?;
     let mut plan = build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)?;
     plan.checks.extend(planner.kubernetes_bump_check(&record, RevisionBump::Disabled, USE_SNAPSHOT_ADVICE).await);
+    let earlier_users = saved.iter().find_map(|saved| saved.users.as_ref());
+    if let Some(earlier) = earlier_users.filter(|users| users.auth.enabled && !uses_jwt(&member_hosts)) {
+        let applications = planner.applications(&record.id).await;
+        let has_patroni = applications.patroni.iter().any(|patroni| !patroni.scope.uses_v2_api);
+        logins::add_revert_check(&mut plan, earlier, has_patroni);
+    }
     Ok(if record.access.is_some() { auth.add_to(plan) } else { plan })
+}
+
+/// A JWT has no Raft index.
+fn uses_jwt(member_hosts: &[MemberHost]) -> bool {
+    let mut inspections = member_hosts.iter().filter_map(|member_host| member_host.inspection.as_ref().ok());
+    inspections.all(|inspection| inspection.config.get("auth-token").is_some_and(|value| value.starts_with("jwt")))
 }
 
 async fn read_pre_restore_state(planner: &Planner, member_host: &MemberHost, restore_token: &str) -> PreRestoreState {

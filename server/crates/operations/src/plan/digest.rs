@@ -2,7 +2,7 @@
 //! measurement and no title or message, so that rewording does not invalidate a review.
 
 use super::{Plan, Step};
-use crate::plan::effect::{Condition, Effect};
+use crate::plan::effect::{Condition, Effect, SnapshotWork};
 use quorate_domain::operations::plan::{Confirmation, Verdict};
 use quorate_domain::redaction::redact_setting;
 use serde_json::json;
@@ -38,6 +38,10 @@ fn clear_wording_and_measurements(step: &mut Step) {
     step.title.clear();
     step.confirmation = step.confirmation.take().map(|_| Confirmation { label: String::new(), prompt: String::new() });
     for action in step.lanes.iter_mut().flat_map(|lane| lane.actions.iter_mut().chain(&mut lane.undo)) {
+        if let Effect::Snapshot(SnapshotWork::RaiseRaftIndex { index, .. }) = &mut action.effect {
+            // It rises with the time and with each write.
+            index.0 = 0;
+        }
         let Effect::Guard { condition, otherwise } = &mut action.effect else { continue };
         otherwise.clear();
         if let Condition::NoNewerData { source, .. } = condition {

@@ -11,6 +11,8 @@ pub enum StepRole {
     ActivateCa,
     /// Puts a release on the hosts, without running it.
     Stage(Version),
+    /// Restores a snapshot next to the existing data.
+    Prepare,
     /// Blocks etcd from starting. The cluster's outage begins here.
     Hold,
     /// Restricts the client listeners to loopback.

@@ -5,6 +5,7 @@ mod alarms;
 mod auth;
 pub(crate) mod etcdutl;
 pub(crate) mod inspect;
+pub(crate) mod logins;
 mod member_checks;
 pub(crate) mod settings;
 pub(crate) mod source;

@@ -152,6 +152,17 @@ impl Store {
         Ok(self.reader().optional(query.bind(token), READ_ACTION).await?.is_some())
     }
 
+    /// The highest Raft index that a restore or a recovery has given to any cluster, or 0. Clients can have moved from
+    /// one cluster to another, and have seen an operation that was rolled back.
+    pub async fn highest_restored_raft_index(&self) -> Result<u64> {
+        let query = sqlx::query(
+            "SELECT coalesce(max(CAST(plan_json ->> '$.raft_index' AS INTEGER)), 0) AS highest FROM operations
+             WHERE kind IN ('restore_in_place', 'restore_new', 'rescue_cluster')",
+        );
+        let Some(row) = self.reader().optional(query, READ_ACTION).await? else { return Ok(0) };
+        Ok(row.cell::<i64>("highest")?.unsigned_abs())
+    }
+
     /// The finished operations that replaced a cluster's data.
     pub async fn restore_history(&self, cluster: &ClusterId) -> Result<RestoreHistory> {
         // Not every plan records its source's revision. The replaced data is in the safety snapshots, or is the source

@@ -15,7 +15,7 @@ use crate::plan::retire::Retirement;
 use crate::plan::service::{self, PriorState, Service};
 use crate::plan::steps::ReversibleActions;
 use crate::plan::steps::restore::{RestoreSpec, processing_timeout_seconds, transfer_timeout_seconds};
-use crate::plan::{Lane, Step};
+use crate::plan::{Lane, Step, StepRole};
 use crate::shared::membership;
 use crate::shared::restoring::{MemberRestore, RestorePlanBuilder, ports};
 use quorate_domain::HostId;
@@ -100,7 +100,7 @@ impl RecoveryPlanBuilder<'_> {
         steps.extend([block, stop]);
         steps.extend(self.cold_copy_step());
         steps.extend(self.snapshot_step()?);
-        steps.push(self.prepare_step());
+        steps.push(self.prepare_step().with_role(StepRole::Prepare));
         steps.extend(self.certificate_step());
         steps.extend(self.restore.swap_data_steps());
         let (mut open, excluded) = (self.restore.open_to_clients_steps(), self.excluded_target());

@@ -7,6 +7,7 @@ use super::{ReversibleActions, files};
 use crate::plan::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
 use crate::plan::service::{self, STOP_TIMEOUT_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::json_u64::JsonU64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreSpec<'a> {
@@ -48,9 +49,21 @@ pub fn transfer_timeout_seconds(bytes: u64) -> u32 {
     u32::try_from(60 + bytes / MIN_TRANSFER_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
 
+fn prepared_dir_in(directory: &str, token: &str) -> String {
+    format!("{directory}/.restore-{token}")
+}
+
+/// Raises the Raft index of the data that [`RestoreSpec::prepare`] has restored. Its rollback deletes that data.
+pub fn raise_raft_index(data_dir: &str, wal_dir: Option<&str>, token: &str, index: JsonU64) -> ReversibleActions {
+    let member = format!("{}/member", prepared_dir_in(data_dir, token));
+    let wal_dir = wal_dir.map_or_else(|| format!("{member}/wal"), |wal_dir| prepared_dir_in(wal_dir, token));
+    let raise = SnapshotWork::RaiseRaftIndex { snap_dir: format!("{member}/snap"), wal_dir, index };
+    ReversibleActions { actions: vec![Effect::Snapshot(raise).into()], undo: Vec::new() }
+}
+
 impl RestoreSpec<'_> {
     fn prepared_dir(&self) -> String {
-        format!("{}/.restore-{}", self.data_dir, self.token)
+        prepared_dir_in(self.data_dir, self.token)
     }
 
     pub fn database_path(&self) -> String {
@@ -58,7 +71,7 @@ impl RestoreSpec<'_> {
     }
 
     fn prepared_wal_dir(&self) -> Option<String> {
-        Some(format!("{}/.restore-{}", self.wal_dir?, self.token))
+        Some(prepared_dir_in(self.wal_dir?, self.token))
     }
 
     pub fn old_data_dir(&self) -> String {

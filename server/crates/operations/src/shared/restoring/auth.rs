@@ -38,6 +38,8 @@ pub(crate) struct RestoredAuth {
     /// The console's credentials for the restored cluster.
     pub access: Option<SecretId>,
     pub change: Option<AuthChange>,
+    /// Clients can have a token, of this cluster or of the snapshot's.
+    pub has_tokens: bool,
     check: Option<Check>,
     /// The restored data rejects the console, which has no login to put there.
     needs_new_login: bool,
@@ -123,7 +125,22 @@ impl RestoredAuth {
             _ => current.was_enabled.then_some(AuthState::Disabled),
         };
         planned.change = change.unless_empty();
+        planned.has_tokens = current.was_ever_enabled || enabled != Some(false);
         Ok(planned)
+    }
+
+    /// A recovery from the survivor `source` keeps its users and its setting.
+    pub async fn for_survivor(
+        planner: &Planner,
+        record: &ClusterRecord,
+        source: Option<&MemberHost>,
+    ) -> Result<Self, PlanError> {
+        // The database takes many round trips to read, and matters only if the console can be root by its certificate.
+        let access = load_access(planner, record.access.as_ref()).await;
+        let source = source.filter(|_| record.access.is_some() && access.login().is_none());
+        let member_hosts = source.map(std::slice::from_ref).unwrap_or_default();
+        let current = Box::pin(CurrentAuth::read(planner, record, None, member_hosts, None)).await?;
+        Ok(Self { has_tokens: current.was_ever_enabled, ..Self::default() })
     }
 
     /// A revert moves the members' earlier files back, and cannot change them. `snapshot` has the same data, and
@@ -261,7 +278,8 @@ impl RestoredAuth {
         let calls = reset.into_iter().chain(call);
         let actions = calls.map(|call| Effect::Auth { cluster: cluster.clone(), call }.into()).collect();
         let store_login = ReversibleActions { actions, undo: Vec::new() };
-        Ok(Self { access, change: change.unless_empty(), store_login, warnings, login_note, ..Self::default() })
+        let (change, has_tokens) = (change.unless_empty(), current.was_ever_enabled || enabled != Some(false));
+        Ok(Self { access, change, has_tokens, store_login, warnings, login_note, ..Self::default() })
     }
 
     pub fn add_to(self, mut plan: Plan) -> Plan {

@@ -77,6 +77,7 @@ impl RestorePlanBuilder<'_> {
                 ..restore.lane(restore.spec.prepare(snapshot, has_checksum))
             }
         })
+        .with_role(StepRole::Prepare)
     }
 
     pub fn stop_steps(&self) -> Vec<Step> {

@@ -196,6 +196,11 @@ impl ExpectedData {
         }
     }
 
+    /// The Raft index at the last reading.
+    pub fn raft_index(&self) -> u64 {
+        self.log.index
+    }
+
     pub(super) fn sampled_keys(&self) -> impl Iterator<Item = &SampledKey> {
         self.folders.values().flat_map(|folder| &folder.sampled_keys).chain(&self.recent)
     }

@@ -21,6 +21,8 @@ pub(super) struct CurrentAuth {
     pub users: Option<(UserSource, SnapshotAuth)>,
     /// Authentication is on, or was on when the cluster last had its data.
     pub was_enabled: bool,
+    /// Authentication is known to have been on at some time.
+    pub was_ever_enabled: bool,
     /// The cluster has lost its data since the snapshot, so any client may have created these users.
     pub follows_loss: bool,
     /// The console has just used the cluster as `root`, with authentication on.
@@ -52,7 +54,8 @@ impl CurrentAuth {
             (Some(_), None) => has_login && is_enabled_in_last_snapshot(planner, record).await,
             (None, None) => has_login,
         };
-        Ok(Self { users, was_enabled, follows_loss, accepts_console, password_changes: history.password_changes })
+        let (was_ever_enabled, password_changes) = (was_enabled || history.state.is_some(), history.password_changes);
+        Ok(Self { users, was_enabled, was_ever_enabled, follows_loss, accepts_console, password_changes })
     }
 
     /// etcd's API returns no hashes.
