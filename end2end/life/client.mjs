@@ -12,6 +12,8 @@ const decode = (text) => Buffer.from(text, "base64").toString();
 export class Client {
   #tlsFlags = [];
   #certificates = new Map();
+  /** The Raft index after the last step, if a client could get a token then. */
+  #tokenIndex = 0;
 
   constructor(model, directory, configFile) {
     Object.assign(this, { model, directory, configFile });
@@ -36,11 +38,16 @@ export class Client {
     this.#etcdctl(["del", key]);
   }
 
-  verify({ renewed }) {
+  verify({ renewed, lowersIndex }) {
     const { members, data } = this.model;
     const peers = this.#etcdctl(["member", "list"]).members.filter((member) => !member.isLearner).flatMap((member) => member.peerURLs);
     assert.deepEqual(peers.sort(), members.map((host) => this.#url(host, 2380)).sort());
     for (const host of members) this.#verifyMember(host, renewed);
+
+    // etcd rejects an old token only when it has reached the token's index.
+    const [{ Status: { raftIndex } }] = this.#etcdctl(["endpoint", "status"]);
+    if (!lowersIndex) assert.ok(raftIndex > this.#tokenIndex, `the Raft index went back from ${this.#tokenIndex} to ${raftIndex}`);
+    this.#tokenIndex = data.authentication ? raftIndex : 0;
 
     const users = (this.#etcdctl(["user", "list"]).users ?? []).filter((user) => user !== CONSOLE_USER);
     assert.deepEqual(users, Object.keys(data.passwords).sort());

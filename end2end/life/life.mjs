@@ -35,7 +35,7 @@ export async function live({ api, hosts, directory, seed, members, release = 0, 
     client.put(life.pick(KEYS), `before step ${number}`);
 
     await STEPS[name].run(life);
-    client.verify({ renewed: STEPS[name].renews ?? false });
+    client.verify({ renewed: STEPS[name].renews ?? false, lowersIndex: STEPS[name].lowersIndex ?? false });
 
     if (model.recording) {
       const time = await cluster.recorded(client.put("/app/moment", `after step ${number}`));

@@ -8,12 +8,13 @@ import { TestConsole } from "./fixtures";
 
 type Life = { seed: number; members: number; release?: number; adopted?: boolean; steps?: string[] };
 
-const LONG_LIVES = {
+const LONG_LIVES: Record<string, Omit<Life, "seed">> = {
   "three members": { members: 3 },
   "an adopted cluster with a YAML file": { members: 3, adopted: true },
   "a cluster that starts on etcd 3.6": { members: 3, release: 1 },
   "two members": { members: 2 },
   "one member": { members: 1, release: 1 },
+  "a raised Raft index": { members: 3, steps: ["authentication", "disk", "snapshot", "restore", "upgrade", "move", "recover", "upgrade"] },
 };
 
 const cleanups: (() => unknown)[] = [];
@@ -51,6 +52,6 @@ test("a restore survives a password change, and its revert keeps later settings 
 for (const [index, [name, life]] of Object.entries(LONG_LIVES).entries()) {
   test(`the life of ${name} @soak-lives`, async () => {
     test.setTimeout(3_600_000);
-    await run({ ...life, seed: Number(process.env.SEED ?? index + 1), steps: process.env.STEPS?.split(",") }, 4);
+    await run({ ...life, seed: Number(process.env.SEED ?? index + 1), steps: process.env.STEPS?.split(",") ?? life.steps }, 4);
   });
 }

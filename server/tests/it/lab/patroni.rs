@@ -172,6 +172,10 @@ impl Patroni {
         assert_ne!(self.query("select count(*) from commits"), before, "nothing was committed");
     }
 
+    pub(super) fn accepts_writes(&self) -> bool {
+        self.psql().args(["-c", "insert into commits default values"]).output().expect("psql starts").status.success()
+    }
+
     fn query(&self, sql: &str) -> String {
         run(self.psql().args(["-Atc", sql]))
     }

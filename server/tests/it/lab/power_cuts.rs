@@ -52,11 +52,14 @@ impl LabEnv {
 
     /// Waits until a randomly chosen step of the operation has started, plus a random delay.
     pub(super) async fn wait_for_random_moment(&self, operation: &str, random: &mut StdRng) {
-        let path = format!("/operations/{operation}");
-        let steps = self.app.get(&path).await["steps"].items().count();
+        let steps = self.app.get(&format!("/operations/{operation}")).await["steps"].items().count();
         // Draw a fraction instead of an index, so that the number of steps does not change the random sequence.
         let step = random.random_range(0..1000) * steps / 1000;
+        self.wait_for_moment_in_step(operation, step, random).await;
+    }
 
+    async fn wait_for_moment_in_step(&self, operation: &str, step: usize, random: &mut StdRng) {
+        let path = format!("/operations/{operation}");
         until(TIMEOUT, "the step starts", async || {
             sleep(Duration::from_millis(50)).await;
             let detail = self.app.get(&path).await;

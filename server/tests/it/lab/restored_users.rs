@@ -1,16 +1,44 @@
 //! Restores after etcd's users, passwords or authentication setting have changed.
 
 use super::cluster::LabCluster;
+use super::patroni::{PATRONI_ETCD_LOGIN, Patroni};
 use crate::ctl::Ctl;
 use crate::support::assert_contains_all;
 use quorate_testkit::app::text;
+use quorate_testkit::http::http_client;
 use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::until::until;
 use reqwest::Method;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 async fn set_password(cluster: &LabCluster, user: &str, password: &str) {
     cluster.put_auth_resource(&format!("etcd-users/{user}"), json!({"password": password, "roles": ["root"]})).await;
+}
+
+async fn call_gateway(cluster: &LabCluster, host: usize, path: &str, token: Option<&str>, body: Value) -> Value {
+    let url = format!("http://{}:2379/v3/{path}", cluster.host(host).address);
+    let mut request = http_client().post(url).timeout(Duration::from_secs(10)).body(body.to_string());
+    if let Some(token) = token {
+        request = request.header("Authorization", token);
+    }
+    request.send().await.expect("etcd responds").json().await.expect("JSON")
+}
+
+/// A token of the user `app`, whose Raft index a restored cluster does not reach by itself during a test.
+async fn late_token(cluster: &LabCluster, password: &str) -> String {
+    let login = json!({"name": "app", "password": password});
+    let log_in = async || text(&call_gateway(cluster, 0, "auth/authenticate", None, login.clone()).await["token"]);
+    let first = log_in().await;
+    for _ in 0..200 {
+        call_gateway(cluster, 0, "kv/deleterange", Some(&first), json!({"key": "YQ=="})).await;
+    }
+    log_in().await
+}
+
+async fn assert_token_is_rejected(cluster: &LabCluster, host: usize, token: &str) {
+    let response = call_gateway(cluster, host, "kv/range", Some(token), json!({"key": "YQ=="})).await;
+    assert_contains_all(&response.to_string(), &["invalid auth token"]);
 }
 
 async fn restore(cluster: &LabCluster, snapshot: &str, mut params: Value, warnings: &[&str]) {
@@ -61,7 +89,10 @@ async fn soak_restore_with_the_snapshots_users_and_revert_bring_back_every_passw
     let checks = cluster.plan("return_from_restore", cluster.params()).await["checks"].clone();
     let users = checks.find_by("name", "earlier_users");
     assert!(users["verdict"] == "fail" && text(&users["answer"]).contains("come back: later"), "{users}");
-    cluster.run("return_from_restore", json!({"cluster": cluster.id, "accept": ["earlier_users"]})).await;
+    let logins = checks.find_by("name", "hanging_logins");
+    assert!(logins["verdict"] == "fail" && text(&logins["answer"]).contains("the user app"), "{logins}");
+    let accept = ["earlier_users", "hanging_logins"];
+    cluster.run("return_from_restore", json!({"cluster": cluster.id, "accept": accept})).await;
     assert!(cluster.can_write("app:second", "/a").await && cluster.can_write("quorate:third", "/a").await);
     assert!(!latest_is(&cluster, &snapshot).await && !latest_is(&cluster, &after_restore).await);
 }
@@ -116,6 +147,7 @@ async fn soak_restore_keeps_the_current_users_and_authentication_unless_asked() 
 
     // Without quorum, the users come from the member's database.
     for (snapshot, is_stopped) in [(&open, false), (&secured, false), (&open, true)] {
+        let token = late_token(&cluster, "second").await;
         if is_stopped {
             cluster.exec(0, "systemctl stop etcd").await;
         }
@@ -124,17 +156,20 @@ async fn soak_restore_keeps_the_current_users_and_authentication_unless_asked() 
         assert!(!warnings.contains("user") && !warnings.contains("authentication"), "{warnings}");
         cluster.run_and_proceed("restore_in_place", params).await;
         cluster.wait_healthy(1).await;
+        assert_token_is_rejected(&cluster, 0, &token).await;
         for (login, works) in [("app:second", true), ("app:first", false), ("deleted:first", false), ("", false)] {
             assert_eq!(cluster.can_write(login, "/a").await, works, "{login}");
         }
         cluster.assert_console_can_write("/b").await;
     }
 
+    let token = late_token(&cluster, "second").await;
     cluster.exec(0, "systemctl stop etcd && rm -r /var/lib/etcd/member").await;
     let params = json!({"cluster": cluster.id, "way": {"from": "snapshot", "snapshot": open}});
     assert_contains_all(&cluster.plan("rescue_cluster", params.clone()).await["warnings"].to_string(), &["stays on"]);
     cluster.run_and_proceed("rescue_cluster", params).await;
     cluster.wait_healthy(1).await;
+    assert_token_is_rejected(&cluster, 0, &token).await;
     assert!(!cluster.can_write("", "/a").await, "authentication was on before the data was lost");
     cluster.assert_console_can_write("/b").await;
 
@@ -162,6 +197,7 @@ async fn soak_new_cluster_gets_the_current_users_of_the_snapshots_cluster() {
     let open = cluster.take_verified_snapshot_id().await;
     cluster.run("set_authentication", cluster.auth_params(true)).await;
     set_password(&cluster, "app", "first").await;
+    let token = late_token(&cluster, "first").await;
 
     let mut install = cluster.env.install_params("copy");
     install["members"] = json!([{"host": cluster.env.host_ids[1]}]);
@@ -172,6 +208,26 @@ async fn soak_new_cluster_gets_the_current_users_of_the_snapshots_cluster() {
     };
     assert!(read("").await.contains("user name is empty"));
     assert_eq!(read("--user app:first").await.trim(), "/kept");
+    assert_token_is_rejected(&cluster, 1, &token).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_postgresql_takes_writes_again_after_a_recovery_without_a_restart_of_patroni() {
+    let cluster = LabCluster::with_hosts(2, 2).await;
+    cluster.run("set_authentication", cluster.auth_params(true)).await;
+    for (user, password) in [("app", "first"), PATRONI_ETCD_LOGIN] {
+        set_password(&cluster, user, password).await;
+    }
+    let (lab, token) = (&cluster.env.lab, late_token(&cluster, "first").await);
+    let endpoints = Vec::from_iter(lab.hosts().iter().map(|host| format!("http://{}:2379", host.address)));
+    let patroni = Patroni::start(Patroni::pypi_bin_dir(lab), &endpoints, Some(PATRONI_ETCD_LOGIN)).await;
+
+    lab.kill(cluster.host(1)).await;
+    until(super::TIMEOUT, "Patroni demotes the primary", async || !patroni.accepts_writes()).await;
+    cluster.recover_quorum_with_first_hosts(1).await;
+
+    until(Duration::from_secs(60), "PostgreSQL takes writes", async || patroni.accepts_writes()).await;
+    assert_token_is_rejected(&cluster, 0, &token).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

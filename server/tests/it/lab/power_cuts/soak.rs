@@ -33,6 +33,9 @@ const MOVES: &[OperationKind] =
 const TLS: &[OperationKind] = &[InstallCluster, EnableTls, RenewCertificates, RotateCa];
 const RECOVERY: &[OperationKind] =
     &[InstallCluster, RestoreInPlace, ReturnFromRestore, RepairCorruption, RescueCluster, FinishRemoval];
+/// With authentication, so each restore raises the Raft index.
+const LOGINS: &[OperationKind] =
+    &[InstallCluster, RestoreInPlace, UninstallCluster, RestoreNew, UpgradeCluster, RescueCluster];
 
 /// These kinds change only etcd's data or the console's.
 const NO_HOST_CHANGES: &[OperationKind] = &[
@@ -57,6 +60,7 @@ struct Scenario {
     hosts: Vec<LabHost>,
     voters: usize,
     snapshot: Value,
+    raised_index: u64,
 }
 
 impl Scenario {
@@ -69,6 +73,7 @@ impl Scenario {
             cluster: LabCluster { env, id: String::new() },
             voters: 3,
             snapshot: Value::Null,
+            raised_index: 0,
         };
 
         for &kind in kinds {
@@ -77,6 +82,9 @@ impl Scenario {
             scenario.finish_with_power_cuts(&operation).await;
             scenario.verify(kind).await;
 
+            if kinds == LOGINS {
+                scenario.follow_logins(kind).await;
+            }
             if kind == CleanUp {
                 assert_eq!(scenario.cluster.exec(2, "ls /var/lib/etcd").await, "member\n");
             }
@@ -179,7 +187,13 @@ impl Scenario {
 
     async fn finish_with_power_cuts(&mut self, operation: &str) {
         let env = &mut self.cluster.env;
-        env.wait_for_random_moment(operation, &mut self.random).await;
+        let detail = env.app.get(&format!("/operations/{operation}")).await;
+        // A random step would rarely be this one, which changes files in place.
+        let raise = detail["plan"]["steps"].items().position(|step| step["key"] == "raise_index");
+        match raise {
+            Some(step) => env.wait_for_moment_in_step(operation, step, &mut self.random).await,
+            None => env.wait_for_random_moment(operation, &mut self.random).await,
+        }
         env.cut_power(&self.hosts).await;
         env.app.launch().await;
 
@@ -188,6 +202,19 @@ impl Scenario {
         }
         env.app.wait_and_assert_state(operation, "done").await;
         env.assert_power_cut_loses_nothing(&self.hosts).await;
+    }
+
+    /// Enables authentication after the installation, and asserts that each restore has raised the Raft index.
+    async fn follow_logins(&mut self, kind: OperationKind) {
+        if kind == InstallCluster {
+            self.cluster.run("set_authentication", self.cluster.auth_params(true)).await;
+            self.snapshot = self.cluster.take_snapshot().await["id"].take();
+        } else if [RestoreInPlace, RestoreNew, RescueCluster].contains(&kind) {
+            let view = self.cluster.view().await;
+            let index: u64 = text(&view["members"][0]["status"]["raft_index"]).parse().expect("an index");
+            assert!(index > self.raised_index + 1_000_000, "{index} after {}", self.raised_index);
+            self.raised_index = index;
+        }
     }
 
     /// Asserts that only the expected members run, and that they are healthy and have the data.
@@ -281,6 +308,11 @@ async fn tls_changes_survive_power_cuts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_recovery_and_fencing_survive_power_cuts() {
     Scenario::run(RECOVERY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raised_raft_index_survives_power_cuts_and_an_upgrade() {
+    Scenario::run(LOGINS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
