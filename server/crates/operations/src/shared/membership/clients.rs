@@ -12,17 +12,20 @@ use quorate_domain::operations::acceptance::STRANDED_CLIENTS;
 use quorate_domain::operations::plan::Check;
 use quorate_domain::plural::pluralize;
 use quorate_remote::Command;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// etcd's gateway, the console and its tunnels.
+/// etcd's JSON gateway, the console and its tunnels.
 const OWN_PROGRAMS: [&str; 6] = ["etcd", "quorate", "sshd", "sshd-session", "bash", "cat"];
+/// `etcd grpc-proxy` or `etcd gateway`, whose process has the same name as a member's.
+const PROXY_PROGRAM: &str = "etcd proxy";
 
 struct Socket {
     local: SocketAddr,
     peer: SocketAddr,
     program: String,
+    pid: Option<u32>,
 }
 
 #[derive(Default)]
@@ -80,7 +83,20 @@ async fn read_sockets(member: &ClusterMember, ports: &[u16]) -> Result<Vec<Socke
 
     let ss = Command::new(["ss", "-Htnp", "state", "established", &filter]).root().deadline(Duration::from_secs(10));
     let output = host.run_ok(ss).await?;
-    Ok(output.text().lines().filter_map(parse_socket).collect())
+    Ok(parse_sockets(&output.text(), ports))
+}
+
+/// Parses the sockets of one host. A member connects only to itself, so any other etcd that dials `ports` is a proxy.
+fn parse_sockets(text: &str, ports: &[u16]) -> Vec<Socket> {
+    let mut sockets = Vec::from_iter(text.lines().filter_map(parse_socket));
+    let owners: HashMap<_, _> = sockets.iter().map(|socket| ((socket.local, socket.peer), socket.pid)).collect();
+
+    for socket in sockets.iter_mut().filter(|socket| socket.program == "etcd" && ports.contains(&socket.peer.port())) {
+        if owners.get(&(socket.peer, socket.local)) != Some(&socket.pid) {
+            socket.program = PROXY_PROGRAM.to_owned();
+        }
+    }
+    sockets
 }
 
 /// Parses the receive queue, the send queue, the local end, the peer's end and the process.
@@ -89,7 +105,9 @@ fn parse_socket(line: &str) -> Option<Socket> {
         let end: SocketAddr = line.split_whitespace().nth(index)?.parse().ok()?;
         Some(SocketAddr::new(end.ip().to_canonical(), end.port()))
     };
-    Some(Socket { local: end(2)?, peer: end(3)?, program: line.split('"').nth(1).unwrap_or_default().to_owned() })
+    let program = line.split('"').nth(1).unwrap_or_default().to_owned();
+    let pid = line.split_once(",pid=").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
+    Some(Socket { local: end(2)?, peer: end(3)?, program, pid })
 }
 
 /// `own` are the sockets of the member's host, and `everywhere` those of all members' hosts.
@@ -132,6 +150,23 @@ mod tests {
         assert_eq!(
             describe_clients(&own, &[&other[0]], 2379, &["10.0.0.9:403".parse().unwrap()].into()),
             "10.0.0.9 (2 connections), coredns on 127.0.0.1 (1 connection), patroni on 10.0.0.1 (1 connection)"
+        );
+    }
+
+    #[test]
+    fn grpc_proxy_on_a_member_host_is_a_client() {
+        let own = parse_sockets(
+            r#"0 0 127.0.0.1:2379 127.0.0.1:2 users:(("etcd",pid=1,fd=3))
+               0 0 127.0.0.1:2 127.0.0.1:2379 users:(("etcd",pid=1,fd=4))
+               0 0 127.0.0.1:2379 127.0.0.1:3 users:(("etcd",pid=1,fd=5))
+               0 0 127.0.0.1:3 127.0.0.1:2379 users:(("etcd",pid=2,fd=3))
+               0 0 10.0.0.2:2379 10.0.0.1:4 users:(("etcd",pid=1,fd=6))"#,
+            &[2379],
+        );
+        let other = parse_sockets(r#"0 0 10.0.0.1:4 10.0.0.2:2379 users:(("etcd",pid=1,fd=5))"#, &[2379]);
+        assert_eq!(
+            describe_clients(&own, &[&other[0]], 2379, &HashSet::new()),
+            "etcd proxy on 10.0.0.1 (1 connection), etcd proxy on 127.0.0.1 (1 connection)"
         );
     }
 
