@@ -8,6 +8,7 @@ mod compaction;
 mod comparison;
 mod console_disk;
 mod diagnosis;
+mod endpoints;
 mod evaluation;
 mod expiry;
 mod former_members;
@@ -69,6 +70,7 @@ area! {
         active_silences: watch::Sender<Arc<Vec<Silence>>>,
         diagnoses: Mutex<diagnosis::Diagnoses>,
         recorded_inspections: tokio::sync::Mutex<known_good::RecordedInspections>,
+        endpoint_uses: Mutex<endpoints::EndpointUses>,
         investigations: Mutex<activity::Investigations>,
         inspections: Mutex<inspection::Inspections>,
         evaluator: tokio::sync::Mutex<evaluation::Evaluator>,
@@ -233,6 +235,8 @@ impl Monitoring {
             FindingCode::ALL.iter().copied().filter(|code| settings.dismissed.contains(code)).collect();
         settings.not_needed.sort();
         settings.not_needed.dedup();
+        // The dismissal ends only the current findings, so that the next change of members is checked again.
+        let dismisses_endpoints = settings.dismissed.contains(&FindingCode::StaleEndpoints);
         let errors = settings.validate();
         if !errors.is_empty() {
             return Err(Problem::invalid(errors).into());
@@ -258,11 +262,15 @@ impl Monitoring {
             !matches!(code, FindingCode::AuthenticationLost | FindingCode::TlsLost | FindingCode::ContinuousBackupGap)
         });
 
+        settings.dismissed.retain(|code| *code != FindingCode::StaleEndpoints);
         tx.set_finding_settings(&record.id, &settings).await?;
         if dismisses_gap {
             self.backups.commit_gap_dismissal(tx, &record.id).await?;
         } else {
             tx.commit().await?;
+        }
+        if dismisses_endpoints && let Some(known) = self.endpoint_uses().get_mut(&record.id) {
+            known.dismiss();
         }
         evaluator.settings.insert(record.id.clone(), settings.clone());
         drop(evaluator);

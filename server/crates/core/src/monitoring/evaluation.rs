@@ -217,6 +217,7 @@ impl Monitoring {
                 evaluation.unevaluated_codes.push(FindingCode::ApplicationSilent);
             }
             evaluation.findings.extend(old_releases.clone().map(|old| Finding { severity: Severity::Advice, ..old }));
+            evaluation.findings.extend(self.stale_endpoint_findings(&view.id));
             evaluation.findings.extend(backups.get(&view.id).and_then(unverified_snapshot_finding));
             // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings
             // undecided, because this attempt can fail too.
@@ -238,6 +239,7 @@ impl Monitoring {
 
         let polled_clusters: HashSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
         self.investigations().retain(&polled_clusters);
+        self.endpoint_uses().retain(|id, _| polled_clusters.contains(id));
         clusters.retain(|id, _| polled_clusters.contains(id));
         let is_polled_cluster =
             |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| polled_clusters.contains(id));

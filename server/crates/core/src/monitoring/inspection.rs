@@ -167,6 +167,7 @@ impl Monitoring {
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         update_restorability(&mut result, &record);
+        self.follow_endpoints(&record.id).await?;
         let schedule = self.store.defrag_schedule(&record.id).await?;
         result.has_defrag_schedule = schedule.is_some();
         result.defrag_refusal =

@@ -175,6 +175,10 @@ findings! {
         from(Metrics).planned().dismissible().hidden_by(&[C::NoSpace, C::Corrupt]).failure().delays(75, 180),
         ["Requests of other clients have [failed](#failing-requests) with one gRPC code for three minutes",
          "Warning", "Correct the client or its role"];
+    StaleEndpoints = "stale_endpoints", "Client has stale endpoints", "activity#stale-endpoints",
+        from(Inspection).dismissible().delays(15, 10),
+        ["After a change of members, a client [uses the older members but not the new one](activity.md#stale-endpoints)",
+         "Warning", "Update the client's endpoints"];
     V2ApiDisabled = "v2_api_disabled", "v2 API turned off", "proven-files#findings",
         from(Diagnosis).planned().dismissible().delays(30, 10),
         ["`enable-v2` was removed from a member's files, although the v2 store had keys", "Warning", "`revert_change`"];

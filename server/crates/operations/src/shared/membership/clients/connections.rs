@@ -5,8 +5,9 @@ use super::{OWN_PROGRAMS, Socket, read_sockets};
 use crate::error::CallError;
 use crate::planner::Planner;
 use crate::planner::addresses::known_addresses;
-use crate::shared::membership::{ClusterMember, PlanningContext};
+use crate::shared::membership::{ClusterMember, PlanningContext, load_record};
 use futures::future::join_all;
+use quorate_domain::ClusterId;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::split_url;
 use quorate_remote::Command;
@@ -20,6 +21,8 @@ type Ends = (SocketAddr, SocketAddr);
 #[derive(Default)]
 pub(crate) struct Connections {
     pub all: Vec<ClientConnection>,
+    /// The name of the member for each of `all`.
+    members: Vec<String>,
     /// The checks that failed, each as a sentence.
     pub gaps: Vec<String>,
 }
@@ -60,15 +63,27 @@ pub(crate) async fn inspect_connections(planner: &Planner, context: &PlanningCon
 
     let hosts = planner.hosts.all_hosts().await.unwrap_or_default();
     let addresses = Vec::from_iter(hosts.iter().map(|host| known_addresses(std::slice::from_ref(host))));
-    let mut all = Vec::new();
+    let (mut all, mut names) = (Vec::new(), Vec::new());
     for (index, member) in members.iter().enumerate() {
         for (ip, program, traffic) in inspection.clients_of(index) {
             let registered = addresses.iter().position(|known| known.contains(&ip.to_string()));
             let host = if ip.is_loopback() { member.host.as_ref() } else { registered.map(|found| &hosts[found]) };
             all.push(connection(ip, host, program, traffic));
+            names.push(member.name());
         }
     }
-    Connections { all, gaps: inspection.gaps }
+    Connections { all, members: names, gaps: inspection.gaps }
+}
+
+#[quorate_macros::boxed_futures]
+impl Planner {
+    /// The connections of all clients, each with the name of its member. `None` unless every member's host was read.
+    pub async fn client_connections(&self, cluster: &ClusterId) -> Option<Vec<(String, ClientConnection)>> {
+        let record = load_record(self, cluster).await.ok()?;
+        let context = PlanningContext::inspect_parts(self, record, &[]).await.ok()?;
+        let Connections { all, members, gaps } = inspect_connections(self, &context, false).await;
+        gaps.is_empty().then(|| members.into_iter().zip(all).collect())
+    }
 }
 
 fn connection(ip: IpAddr, host: Option<&HostSummary>, program: &str, traffic: Traffic) -> ClientConnection {
