@@ -99,7 +99,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     // A database that never had a key stores no revision.
     let recovered_revision = source_revision.or(Some(JsonU64(1)));
     let mut plan = Plan { recovered_revision, ..build_plan(&record, &params, &source, &report, &inputs, &relocation)? };
-    plan.checks.extend(planner.kubernetes_bump_check(&record, params.bump, "Enable the revision bump").await);
+    planner.protect_kubernetes(&mut plan, &record, &report.member_hosts, params.bump, "Enable the revision bump").await;
     if auth.has_tokens {
         let index = logins::raised_index(planner, Some(&record.id), &report.survivors).await?;
         logins::add_step(&mut plan, &logins::directories_of(&report.member_hosts), &params.token, index);

@@ -55,7 +55,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     let auth = auth.await?.with_login(&mut record, &params.token);
     let mut plan =
         build_plan(&record, &params, (&snapshot, auth.change.as_ref()), &live, &history, &member_hosts, &unregistered)?;
-    plan.checks.extend(planner.kubernetes_bump_check(&record, params.bump, "Enable the revision bump").await);
+    planner.protect_kubernetes(&mut plan, &record, &member_hosts, params.bump, "Enable the revision bump").await;
     if auth.has_tokens {
         let index = logins::raised_index(planner, Some(&record.id), &[]).await?;
         logins::add_step(&mut plan, &logins::directories_of(&member_hosts), &params.token, index);

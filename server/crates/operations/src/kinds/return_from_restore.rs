@@ -72,7 +72,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RevertRestoreParams) -> 
         Box::pin(RestoredAuth::for_revert(planner, &record, &live, &member_hosts, snapshot.as_ref(), stored, accepted))
             .await?;
     let mut plan = build_plan(&record, &params, &live, &member_hosts, &saved, &unregistered)?;
-    plan.checks.extend(planner.kubernetes_bump_check(&record, RevisionBump::Disabled, USE_SNAPSHOT_ADVICE).await);
+    planner.protect_kubernetes(&mut plan, &record, &member_hosts, RevisionBump::Disabled, USE_SNAPSHOT_ADVICE).await;
     let earlier_users = saved.iter().find_map(|saved| saved.users.as_ref());
     if let Some(earlier) = earlier_users.filter(|users| users.auth.enabled && !uses_jwt(&member_hosts)) {
         let applications = planner.applications(&record.id).await;

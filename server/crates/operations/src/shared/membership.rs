@@ -17,7 +17,9 @@ pub(crate) mod sample;
 
 pub(crate) use crate::planner::addresses::{addresses_of, has_address, host_of, is_loopback_url};
 pub(crate) use alarms::{agreement_step, all_alarms_match, allow_despite_alarms, warn_about_alarms};
-pub(crate) use clients::{ConnectedClients, Connections, connected_clients, inspect_connections};
+pub(crate) use clients::{
+    ConnectedClients, Connections, connected_api_servers, connected_clients, inspect_connections,
+};
 pub(crate) use conf::{
     endpoints, existing_cluster_settings, initial_cluster, plan_initial_cluster_update, settings_actions, settings_lane,
 };

@@ -11,9 +11,10 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::acceptance::STRANDED_CLIENTS;
 use quorate_domain::operations::plan::Check;
 use quorate_domain::plural::pluralize;
-use quorate_remote::Command;
+use quorate_remote::{Command, Host};
+use quorate_rules::clusters::endpoints::is_api_server;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// etcd's JSON gateway, the console and its tunnels.
@@ -76,8 +77,26 @@ fn has_local_api_server(own: &[Socket], port: u16) -> bool {
     })
 }
 
+/// The addresses of the API servers that use `port` on this host. Needs no quorum, and not even a responding member.
+pub(crate) async fn connected_api_servers(host: &Host, port: u16) -> Result<Vec<IpAddr>, CallError> {
+    Ok(api_servers(&read_host_sockets(host, &[port]).await?, port))
+}
+
+fn api_servers(own: &[Socket], port: u16) -> Vec<IpAddr> {
+    let programs: HashMap<_, _> = own.iter().map(|end| ((end.local, end.peer), end.program.as_str())).collect();
+    let mut counts = BTreeMap::<(IpAddr, &str), usize>::new();
+    for Socket { local, peer, .. } in own.iter().filter(|socket| socket.local.port() == port) {
+        *counts.entry((peer.ip(), programs.get(&(*peer, *local)).copied().unwrap_or_default())).or_default() += 1;
+    }
+    counts.into_iter().filter(|((_, program), count)| is_api_server(program, *count)).map(|((ip, _), _)| ip).collect()
+}
+
 async fn read_sockets(member: &ClusterMember, ports: &[u16]) -> Result<Vec<Socket>, CallError> {
     let Some(host) = member.connection.as_ref().filter(|_| !ports.is_empty()) else { return Ok(Vec::new()) };
+    read_host_sockets(host, ports).await
+}
+
+async fn read_host_sockets(host: &Host, ports: &[u16]) -> Result<Vec<Socket>, CallError> {
     let filters: Vec<String> = ports.iter().map(|port| format!("sport = :{port} or dport = :{port}")).collect();
     let filter = format!("( {} )", filters.join(" or "));
 
@@ -168,6 +187,19 @@ mod tests {
             describe_clients(&own, &[&other[0]], 2379, &HashSet::new()),
             "etcd proxy on 10.0.0.1 (1 connection), etcd proxy on 127.0.0.1 (1 connection)"
         );
+    }
+
+    #[test]
+    fn api_server_is_known_by_its_process_or_by_its_many_connections() {
+        let mut lines = Vec::from_iter((400..460).map(|port| format!("0 0 10.0.0.2:2379 10.0.0.9:{port}")));
+        lines.push(
+            r#"0 0 10.0.0.2:2379 10.0.0.8:1
+               0 0 127.0.0.1:2379 127.0.0.1:3
+               0 0 127.0.0.1:3 127.0.0.1:2379 users:(("kube-apiserver",pid=2,fd=4))"#
+                .into(),
+        );
+        let found = api_servers(&parse_sockets(&lines.join("\n"), &[2379]), 2379);
+        assert_eq!(found, [IpAddr::from([10, 0, 0, 9]), IpAddr::from([127, 0, 0, 1])]);
     }
 
     #[test]

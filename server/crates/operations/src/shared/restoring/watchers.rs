@@ -1,54 +1,88 @@
-//! Protects Kubernetes from a revision that goes back, after which its API server keeps serving its cache. Patroni needs
-//! no check, because it reads all its keys again when its watch breaks.
+//! Says what a restore does to Kubernetes, whose API server keeps serving its cache if the revision goes back. Patroni
+//! needs no check, because it reads all its keys again when its watch breaks.
 
-use crate::error::CallError;
-use crate::plan::effect::{ClusterTarget, MemberTarget};
+use super::inspect::MemberHost;
+use crate::plan::{Plan, Warning};
 use crate::planner::Planner;
+use crate::shared::membership::connected_api_servers;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::keys::KUBERNETES_PREFIX;
+use quorate_domain::names::split_url;
 use quorate_domain::operations::acceptance::NO_BUMP;
-use quorate_domain::operations::plan::Check;
 use quorate_domain::operations::restore::RevisionBump;
-use quorate_etcd::{Range, RangeEnd};
+use quorate_domain::plural::join_with_and;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[quorate_macros::boxed_futures]
 impl Planner {
-    pub(crate) async fn kubernetes_bump_check(
+    /// `advice` says how to avoid a restore without a revision bump.
+    pub(crate) async fn protect_kubernetes(
         &self,
+        plan: &mut Plan,
         record: &ClusterRecord,
+        member_hosts: &[MemberHost],
         bump: RevisionBump,
         advice: &str,
-    ) -> Option<Check> {
-        let message = "without a revision bump, kube-apiserver serves stale data until it restarts";
-        (bump == RevisionBump::Disabled && self.serves_kubernetes(record).await)
-            .then(|| NO_BUMP.failure("", message, advice))
-    }
-
-    /// Reads each member's local data, because the cluster can be without quorum.
-    async fn serves_kubernetes(&self, record: &ClusterRecord) -> bool {
-        if record.members.iter().any(|member| member.layout.is_static_pod()) {
-            return true;
+    ) {
+        let has_static_pods = record.members.iter().any(|member| member.layout.is_static_pod());
+        if !has_static_pods && self.applications(&record.id).await.kubernetes.is_empty() {
+            return;
         }
+        let is_bumped = bump != RevisionBump::Disabled;
+        let message = "without a revision bump, kube-apiserver serves stale data until it restarts";
+        plan.checks.extend((!is_bumped).then(|| NO_BUMP.failure("", message, advice)));
 
-        let cluster = ClusterTarget::from(record);
-        let reads: Vec<_> = cluster
-            .members
-            .iter()
-            .map(|member| tokio::time::timeout(TIMEOUT, self.has_kubernetes_keys(&cluster, member)))
-            .collect();
-        join_all(reads).await.into_iter().any(|result| matches!(result, Ok(Ok(true))))
+        // A host that is known to be down must not delay a recovery.
+        let reachable = member_hosts.iter().filter(|member_host| member_host.inspection.is_ok());
+        let reads: Vec<_> = reachable.map(|it| tokio::time::timeout(TIMEOUT, self.api_servers_of(it))).collect();
+        let servers: BTreeSet<String> = join_all(reads).await.into_iter().flatten().flatten().flatten().collect();
+        if !has_static_pods || !servers.is_empty() {
+            plan.warnings.push(api_server_warning(&Vec::from_iter(servers), is_bumped));
+        }
     }
 
-    async fn has_kubernetes_keys(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<bool, CallError> {
-        let client = self.client(cluster, member).await?;
-        let local = |key: &str| Range { count_only: true, serializable: true, ..Range::single(key) };
-        let objects = Range { end: RangeEnd::of_prefix(KUBERNETES_PREFIX.as_bytes()), ..local(KUBERNETES_PREFIX) };
-        // kube-apiserver writes this key at each compaction, whatever its `--etcd-prefix`.
-        let marker = local("compact_rev_key");
-        Ok(client.range(&objects, TIMEOUT).await?.count > 0 || client.range(&marker, TIMEOUT).await?.count > 0)
+    /// The addresses of the API servers that are connected to a member, and do not stop with it.
+    async fn api_servers_of(&self, member_host: &MemberHost) -> Option<Vec<String>> {
+        let MemberHost { member, host, .. } = member_host;
+        let (_, port) = split_url(&member.client_url).ok()?;
+        let connection = self.connect(&host.id, &host.name).await.ok()?;
+
+        let mut servers = Vec::new();
+        for address in connected_api_servers(&connection, port).await.ok()? {
+            if !address.is_loopback() {
+                servers.push(address.to_string());
+            } else if !member.layout.is_static_pod() {
+                servers.push(host.address.clone());
+            }
+        }
+        Some(servers)
+    }
+}
+
+fn api_server_warning(addresses: &[String], is_bumped: bool) -> Warning {
+    let servers = match addresses {
+        [] => "Kubernetes uses this cluster, but the console sees no connected kube-apiserver".to_owned(),
+        _ => format!("kube-apiserver is connected from {}", join_with_and(addresses)),
+    };
+    let action = if is_bumped {
+        "API servers can keep running, because the revision bump makes them reload. Afterwards, restart"
+    } else {
+        "Afterwards, restart every API server, and then"
+    };
+    Warning::Cost(format!("{servers}. {action} kube-controller-manager, kube-scheduler and the kubelets."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn api_servers_are_named_and_must_restart_only_without_a_bump() {
+        let text = |is_bumped| format!("{:?}", api_server_warning(&["10.0.0.8".into(), "10.0.0.9".into()], is_bumped));
+        assert!(text(true).contains("from 10.0.0.8 and 10.0.0.9. API servers can keep running"), "{}", text(true));
+        assert!(text(false).contains("restart every API server"), "{}", text(false));
     }
 }
