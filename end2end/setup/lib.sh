@@ -8,6 +8,7 @@ export QUORATE_LAB_DIR=$LAB_DIR # what the tests read
 TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/tools
 GO_TOOLS=$TOOLS-go # separate, because micromamba needs $TOOLS to itself
 export PYTHON_TOOLS=$TOOLS-python
+export CLIENT_TOOLS=$TOOLS-clients
 export PATH=$PATH:$TOOLS/bin:$TOOLS-mutants/bin:$TOOLS-deny/bin:$TOOLS-actionlint/bin:$GO_TOOLS:$PYTHON_TOOLS/bin
 cd "$TOP"
 

@@ -3,6 +3,7 @@
 
 # A Rust test belongs to the first part that matches the start of one of its modules, so no test is in two parts or in none.
 SOAK_MODULES=(
+  'clients=lab::clients'
   'alerts=culprits|alerts|notifications|findings'
   'diagnosis=incidents::(dead_ends|silence|divergence)'
   'incidents=incidents'
@@ -55,10 +56,12 @@ soak_part() {
 # The servers, runtimes and images of the other parts take minutes to install.
 needs_soak_tools() { [[ ! $PART, =~ ^((pages|ssh),)+$ ]]; }
 
+is_selected_part() { [[ -z $PART || ,$PART, = *,$1,* ]]; }
+
 run_soak_parts() {
   local part
   for part in "${SOAK_PARTS[@]}"; do
-    [[ -n $PART && ,$PART, != *,$part,* ]] || KEEP_GOING=1 phase "$part" soak_part "$part"
+    ! is_selected_part "$part" || KEEP_GOING=1 phase "$part" soak_part "$part"
   done
 }
 

@@ -91,6 +91,7 @@ case $RUN in
     if [[ $RUN = soak ]] && needs_soak_tools; then
       phase "kubelet and images" end2end/setup/tools.sh static-pods
       phase "kube-apiserver" end2end/setup/tools.sh kube-apiserver
+      ! is_selected_part clients || phase "client libraries" end2end/setup/tools.sh clients
       phase "Docker and Podman" end2end/setup/tools.sh containers
     fi
     [[ $RUN != soak ]] || { run_soak_parts; exit; }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools.sh nextest|actionlint|deny|mutants|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
+# tools.sh nextest|actionlint|deny|mutants|nfpm|alerting|nginx|ansible|age|ruff|python-client|patroni|kube-apiserver|clients|static-pods|containers|node-modules.. - installs the tools that the machine lacks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
@@ -93,6 +93,15 @@ install_python_tool() {
   "$PYTHON_TOOLS/bin/pip" install --quiet "$1==$2"
 }
 
+# The libraries of the soak part `clients`. Node's is in end2end/package.json.
+install_clients() {
+  say "installing the Python and Rust clients of etcd"
+  python3 -m venv "$CLIENT_TOOLS/python"
+  "$CLIENT_TOOLS/python/bin/pip" install --quiet --only-binary=grpcio etcd-sdk-python==0.0.7
+  RUSTC_WORKSPACE_WRAPPER='' cargo install --locked --quiet --debug --force --path end2end/tests/clients/rust \
+    --root "$CLIENT_TOOLS" --target-dir "$CLIENT_TOOLS/target"
+}
+
 install_kube_apiserver() {
   lab_layer kubernetes
   local programs=("$LAB_DIR"/cache/kubernetes-*/kube-apiserver)
@@ -118,6 +127,7 @@ for tool in "$@"; do
     python-client) install_python_tool openapi-python-client 0.29.1 ;;
     patroni) install_patroni ;;
     kube-apiserver) have kube-apiserver || install_kube_apiserver ;;
+    clients) install_clients ;;
     static-pods) lab_layer kubernetes ;;
     containers) lab_layer docker; lab_layer podman ;;
     alerting)

@@ -10,6 +10,7 @@ mod back_to_back;
 mod certificates;
 mod claims;
 mod cleanup;
+mod clients;
 mod cluster;
 mod company_hosts;
 mod connection;

@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
@@ -59,22 +59,8 @@ impl Patroni {
         login: Option<(&str, &str)>,
         issued: Option<&Value>,
     ) -> Self {
-        let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
-        let postgres_bin_dir =
-            versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
-        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("port"));
-        let mut patroni = Self {
-            dir: tempfile::tempdir().expect("directory"),
-            bin_dir,
-            postgres_bin_dir: postgres_bin_dir.expect("initdb"),
-            ports: listeners.map(|listener| listener.local_addr().expect("address").port()),
-            section,
-            patroni_process: None,
-            psql_session: None,
-        };
-        if is_root() {
-            chown(patroni.dir.path(), Some(NOBODY_UID), Some(NOBODY_UID)).expect("chown");
-        }
+        let mut patroni = Self::new(bin_dir);
+        patroni.section = section;
         issued.into_iter().for_each(|issued| patroni.install_certificate(issued));
         patroni.launch(endpoints, login);
         patroni.wait_for_lock_renewal().await;
@@ -86,19 +72,51 @@ impl Patroni {
         patroni
     }
 
+    /// A Patroni that does not run yet.
+    pub(super) fn new(bin_dir: PathBuf) -> Self {
+        let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
+        let postgres_bin_dir =
+            versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("port"));
+        let patroni = Self {
+            dir: tempfile::tempdir().expect("directory"),
+            bin_dir,
+            postgres_bin_dir: postgres_bin_dir.expect("initdb"),
+            ports: listeners.map(|listener| listener.local_addr().expect("address").port()),
+            section: "etcd3",
+            patroni_process: None,
+            psql_session: None,
+        };
+        if is_root() {
+            chown(patroni.dir.path(), Some(NOBODY_UID), Some(NOBODY_UID)).expect("chown");
+        }
+        patroni
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        self.dir.path()
+    }
+
     /// Starts Patroni with the etcd configuration that the UI's Connect panel generates.
     fn launch(&mut self, endpoints: &[String], login: Option<(&str, &str)>) {
+        let directory = self.dir.path().to_str().expect("UTF-8");
+        let section = Connection { endpoints, directory, login, omitted_files: &[] }.patroni();
+        self.relaunch("pg", &section.replace("etcd3:", &format!("{}:", self.section)));
+    }
+
+    /// Starts Patroni with this etcd section. A running Patroni is killed, which leaves PostgreSQL running.
+    pub(super) fn relaunch(&mut self, scope: &str, section: &str) {
+        if let Some(mut running) = self.patroni_process.take() {
+            running.kill().and_then(|()| running.wait()).expect("Patroni ends");
+        }
         let (directory, [api, port]) = (self.dir.path().to_str().expect("UTF-8"), self.ports);
         let bin = self.postgres_bin_dir.display();
         let configuration = format!(
-            "scope: pg\nname: pg1\nrestapi: {{listen: '127.0.0.1:{api}', connect_address: '127.0.0.1:{api}'}}\n\
+            "scope: {scope}\nname: pg1\nrestapi: {{listen: '127.0.0.1:{api}', connect_address: '127.0.0.1:{api}'}}\n\
              bootstrap: {{dcs: {{ttl: 30, loop_wait: 2, retry_timeout: 10}}, initdb: [no-sync, {{auth: trust}}]}}\n\
              postgresql:\n  listen: 127.0.0.1:{port}\n  connect_address: 127.0.0.1:{port}\n  data_dir: {directory}/data\n  \
              bin_dir: {bin}\n  pgpass: {directory}/pgpass\n  parameters: {{unix_socket_directories: {directory}}}\n  \
-             authentication: {{superuser: {{username: postgres}}, replication: {{username: replicator}}}}\n{}",
-            Connection { endpoints, directory, login, omitted_files: &[] }
-                .patroni()
-                .replace("etcd3:", &format!("{}:", self.section))
+             authentication: {{superuser: {{username: postgres}}, replication: {{username: replicator}}}}\n{section}"
         );
         fs::write(self.dir.path().join("patroni.yml"), configuration).expect("written");
         let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("log");
