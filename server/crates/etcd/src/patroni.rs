@@ -56,7 +56,7 @@ impl MemberClient {
         deadline: Duration,
     ) -> Result<Vec<PatroniCluster>, EtcdError> {
         let v3 = self.v3_patroni_clusters(namespaces, deadline).await?;
-        if !version.is_none_or(Version::can_serve_v2) {
+        if version.is_some_and(|version| !version.can_serve_v2()) {
             return Ok(v3);
         }
         // A caller that allows `deadline` in total must still get the clusters on the v3 API.

@@ -7,7 +7,7 @@ use quorate_domain::operations::acceptance::PATRONI_OUTAGE;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::ETCD_3_5;
 use quorate_testkit::json::ValueExt;
-use quorate_testkit::until::until;
+use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
 const OLD_PATCH: &str = "3.5.16";
@@ -189,6 +189,13 @@ async fn soak_patroni_on_the_v2_api_is_protected_in_a_restore_and_keeps_its_conf
     // Patroni writes a missing key again from its memory, so the indexes are compared too.
     let state =
         async || [v2(&cluster, 0, "keys/service/pg/config").await, v2(&cluster, 0, "keys/service/pg/initialize").await];
+    let wait_for_lock_above = async |index: u64| {
+        let renewed = async || {
+            let leader = v2(&cluster, 0, "keys/service/pg/leader").await;
+            leader["node"]["modifiedIndex"].as_u64().filter(|found| *found > index && leader["node"]["value"] == "pg0")
+        };
+        until_some(TIMEOUT, "Patroni writes its lock above the bumped index", renewed).await
+    };
     wait_for_primary().await;
     let found = cluster.get("/patroni").await;
     assert!(found[0]["uses_v2_api"] == true && found[0]["nodes"][0]["role"] == "leader", "{found}");
@@ -200,7 +207,7 @@ async fn soak_patroni_on_the_v2_api_is_protected_in_a_restore_and_keeps_its_conf
     cluster.run_and_proceed("restore_in_place", restore).await;
     let restored = cluster.get("/patroni").await;
     assert!(restored[0]["uses_v2_api"] == true && restored[0]["paused"] == true, "{restored}");
-    wait_for_primary().await;
+    let restored_index = wait_for_lock_above(1_000_000).await;
     patch(r#"{"pause":null}"#).await;
     wait_for_primary().await;
     assert!(!cluster.exec(0, "journalctl -u patroni -o cat").await.to_lowercase().contains("demot"));
@@ -218,13 +225,10 @@ async fn soak_patroni_on_the_v2_api_is_protected_in_a_restore_and_keeps_its_conf
     })
     .await;
     assert_eq!(cluster.get("/patroni").await[0]["scope"], "pg", "the search needs no quorum");
+    cluster.env.app.wait_for("/findings", |findings| findings.to_string().contains("Patroni affected: pg")).await;
     cluster.recover_quorum_with_first_hosts(1).await;
 
-    let renewed = async || {
-        let leader = v2(&cluster, 0, "keys/service/pg/leader").await;
-        leader["node"]["value"] == "pg0" && leader["node"]["modifiedIndex"].as_u64() > Some(1_000_000)
-    };
-    until(TIMEOUT, "Patroni writes its lock above the bumped index", renewed).await;
+    wait_for_lock_above(restored_index + 1_000_000).await;
     wait_for_primary().await;
     assert_eq!(state().await, before);
     assert!(patch(r#"{"loop_wait":3}"#).await.contains("4242"));
