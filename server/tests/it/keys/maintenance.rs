@@ -101,11 +101,10 @@ async fn soak_a_schedule_defragments_only_above_its_thresholds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_all_kubernetes_objects_needs_an_acceptance() {
     let fixture = ClusterFixture::new(1).await;
-    fixture.create_key("/registry/pods/default/web", "x").await;
     fixture.create_key("/registry/namespaces/kube-system", "x").await;
     let params = |prefix: &str, accept: Value| json!({"cluster": fixture.cluster, "prefix": prefix, "accept": accept});
     let plan = async |prefix, accept| fixture.admin.plan("delete_keys", params(prefix, accept)).await;
-    assert!(!plan("/registry/pods/", json!([])).await["checks"].to_string().contains("kubernetes_state"));
+    assert!(!plan("/registry/namespaces/", json!([])).await["checks"].to_string().contains("kubernetes_state"));
 
     let refused = plan("/registry/", json!([])).await;
     assert_eq!(refused["checks"].find_by("name", "kubernetes_state")["verdict"], "fail");
