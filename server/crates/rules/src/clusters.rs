@@ -3,7 +3,6 @@
 pub mod applications;
 pub mod at_work;
 pub mod config;
-pub mod endpoints;
 pub mod expected;
 pub mod hash_cost;
 pub mod patroni;

@@ -4,6 +4,7 @@ pub mod baseline;
 pub mod changes;
 pub mod diagnosis;
 pub mod discovery;
+pub mod endpoints;
 pub mod findings;
 pub mod listeners;
 pub mod readiness;

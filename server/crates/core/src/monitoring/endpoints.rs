@@ -5,7 +5,7 @@ use super::diagnosis::is_at_rest;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
 use quorate_domain::monitoring::findings::{Finding, FindingCode};
-use quorate_rules::clusters::endpoints::{EndpointUse, voters_of};
+use quorate_rules::monitoring::endpoints::{EndpointUse, voters_of};
 use std::collections::HashMap;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;

@@ -12,7 +12,7 @@ use quorate_domain::operations::acceptance::STRANDED_CLIENTS;
 use quorate_domain::operations::plan::Check;
 use quorate_domain::plural::pluralize;
 use quorate_remote::{Command, Host};
-use quorate_rules::clusters::endpoints::is_api_server;
+use quorate_rules::monitoring::endpoints::is_api_server;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
