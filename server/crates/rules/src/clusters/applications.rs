@@ -4,9 +4,14 @@ use quorate_domain::clusters::applications::{Application, ClientKind};
 use quorate_domain::clusters::connect::{
     CA_FILE, CERTIFICATE_CONDITION, CERTIFICATE_FILE, CLIENT_DIRECTORY, Connection, KEY_FILE, PASSWORD_ORDER,
 };
+use quorate_domain::names::split_url;
+use std::net::IpAddr;
 
 const PATRONI_FILE: &str = "patroni.yml";
 const ETCDCTL_FILE: &str = "etcdctl.env";
+const NODE_SERVER_NAME: &str = "Node.js refuses an IP address as the TLS server name. For its etcd3 library, set \
+    grpc.ssl_target_name_override in grpcOptions to a DNS name that all members' certificates have. Those that the \
+    console has issued for an installation or for Enable TLS have the name localhost.";
 const PUBLIC: u32 = 0o644;
 const PRIVATE: u32 = 0o600;
 
@@ -180,6 +185,9 @@ impl Download<'_> {
              and logs in as {}.",
             self.application.user
         ));
+        if self.endpoints.iter().any(|url| split_url(url).is_ok_and(|(host, _)| host.parse::<IpAddr>().is_ok())) {
+            steps.push(NODE_SERVER_NAME.to_owned());
+        }
         // `enable_tls` sets `client-cert-auth`.
         if self.serves_tls {
             let order = (!self.has_authentication).then_some(PASSWORD_ORDER);
@@ -271,6 +279,14 @@ mod tests {
             let after = content(client, "https", tls, |download| download.has_authentication = true).1;
             assert!(after.contains("including the user and password") && !after.contains(PASSWORD_ORDER), "{after}");
         }
+    }
+
+    #[test]
+    fn node_needs_a_server_name_only_for_addresses() {
+        let own = tls(DownloadCertificate::FromOwnCa);
+        let by_address = |download: &mut Download<'_>| download.endpoints = vec!["https://[::1]:2379".into()].leak();
+        assert!(content(ClientKind::Grpc, "https", &own, by_address).1.contains(NODE_SERVER_NAME));
+        assert!(!content(ClientKind::Grpc, "https", &own, |_| {}).1.contains(NODE_SERVER_NAME));
     }
 
     #[test]
