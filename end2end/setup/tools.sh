@@ -68,7 +68,7 @@ install_patroni() {
   /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
   umask 022
   as_root /usr/bin/python3 -m venv "$home"
-  as_root "$home/bin/pip" install --quiet 'patroni[etcd3,psycopg3]==4.1.6'
+  as_root "$home/bin/pip" install --quiet 'patroni[etcd3,psycopg3]==5.0.0'
 }
 
 # The tests start their own servers on loopback. The packages' services would listen on all addresses, so they must not start.
