@@ -57,7 +57,7 @@ enum Cell {
     Endpoints,
     /// The plan says that the client must restart, and `application_silent` names it until then.
     Restart,
-    /// The plan says that the client must restart. No finding can follow, because the client still writes.
+    /// The plan says that the client must restart. Its verdict is unknown, because it writes with or without a restart.
     Announced,
     Wrong(&'static str),
 }
@@ -169,7 +169,14 @@ impl Scenario {
         let mut row = [Works; 7];
         for (index, progress) in self.observe(operation).await.into_iter().enumerate() {
             if progress.works_since.is_none() {
-                row[index] = self.restart(index).await;
+                let verdicts = self.cluster.env.app.get(&format!("{path}/applications")).await;
+                let prefix = PROGRAMS[index].prefix();
+                let is_back =
+                    verdicts["applications"].items().any(|it| text(&it["prefix"]) == prefix && it["status"] == "back");
+                row[index] = match self.restart(index).await {
+                    Announced if is_back => Cell::Wrong("called back while it was broken"),
+                    cell => cell,
+                };
             } else if progress.is_misjudged {
                 row[index] = Cell::Wrong("called silent while it worked");
             }

@@ -92,6 +92,8 @@ impl Operations {
         let mut record = Followup::new(id.clone(), risk, cluster.clone(), self.clock.now());
         if let Some(cluster) = &cluster {
             record.expect(&self.clusters.known_applications(cluster));
+            let registered = self.store.cluster(cluster).await?;
+            record.leaves_api_servers_stale = registered.is_some_and(|cluster| plan.leaves_api_servers_stale(&cluster));
         }
         Ok(Some(record))
     }

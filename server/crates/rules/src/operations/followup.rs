@@ -50,6 +50,9 @@ pub struct Followup {
     is_partial: bool,
     reconnect_seconds: u64,
     continued_by: Option<OperationId>,
+    /// Whether the revision goes back under API servers that the operation does not restart.
+    #[serde(default)]
+    pub leaves_api_servers_stale: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +103,9 @@ enum State {
     NoPeriod,
     /// Only a lease is renewed, which etcd can permit without a login.
     LeaseOnly,
+    /// Kubernetes writes, but its keys do not show whether it has restarted: the holder of an API server's identity
+    /// lease survives a restart, and a running server also recreates its key in `masterleases/` after an outage.
+    MayBeStale,
     Unreadable,
     TakenOver,
 }
@@ -175,7 +181,7 @@ impl Tracked {
         matches!(self.state, State::Waiting | State::Silent)
     }
 
-    fn observe(&mut self, reading: &Reading) {
+    fn observe(&mut self, reading: &Reading, leaves_api_servers_stale: bool) {
         // The position falls if the data is replaced by hand, or if v2 keys expire.
         let start = self.start.map_or(reading.position, |start| start.min(reading.position));
         self.start = Some(start);
@@ -194,6 +200,9 @@ impl Tracked {
             self.state = State::Wrote;
         } else if self.has_renewed && self.risk != ClientRisk::Login {
             self.state = State::Renewed;
+        }
+        if leaves_api_servers_stale && self.application.kind == ApplicationKind::Kubernetes && !self.is_polled() {
+            self.state = State::MayBeStale;
         }
     }
 
@@ -225,6 +234,7 @@ impl Followup {
             is_partial: true,
             reconnect_seconds: MIN_RECONNECT_SECONDS,
             continued_by: None,
+            leaves_api_servers_stale: false,
         }
     }
 
@@ -293,7 +303,7 @@ impl Followup {
             return;
         }
         for tracked in &earlier.applications {
-            if let (State::Wrote | State::Renewed, Some(period)) = (tracked.state, tracked.period) {
+            if let (State::Wrote | State::Renewed | State::MayBeStale, Some(period)) = (tracked.state, tracked.period) {
                 self.set_period(&tracked.application.prefix, period);
             }
         }
@@ -312,7 +322,7 @@ impl Followup {
 
         if ended.state == OperationState::RolledBack {
             match self.risk {
-                ClientRisk::Data => {}
+                ClientRisk::Data => self.leaves_api_servers_stale = false,
                 // The clients never had to move.
                 ClientRisk::NewCluster => (self.applications, self.cluster) = (Vec::new(), None),
                 _ => self.risk = ClientRisk::Rollback,
@@ -342,6 +352,9 @@ impl Followup {
                 None if next.period.is_some() => self.applications.push(next),
                 None => {}
             }
+            if open.application.kind == ApplicationKind::Kubernetes {
+                self.leaves_api_servers_stale |= earlier.leaves_api_servers_stale;
+            }
             open.state = State::TakenOver;
             earlier.continued_by = Some(self.operation.clone());
         }
@@ -365,7 +378,7 @@ impl Followup {
             let is_stale = tracked.is_unreadable && tracked.state == State::Silent && observed_millis == 0;
             tracked.is_unreadable = reading.is_none() || is_stale;
             if let Some(reading) = reading {
-                tracked.observe(reading);
+                tracked.observe(reading, self.leaves_api_servers_stale);
             }
             let is_overdue = observed_millis >= 1000 * (tracked.wait_seconds() + self.reconnect_seconds);
             if tracked.state == State::Waiting && is_overdue {

@@ -8,6 +8,7 @@ use crate::shared::membership::connected_api_servers;
 use futures::future::join_all;
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationParams;
 use quorate_domain::operations::acceptance::NO_BUMP;
 use quorate_domain::operations::restore::RevisionBump;
 use quorate_domain::plural::join_with_and;
@@ -15,6 +16,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+const RESTART_API_SERVERS: &str = "Afterwards, restart every API server, and then";
+
+impl Plan {
+    /// Whether the revision goes back under API servers that keep running. Those beside static pods stop with etcd.
+    pub fn leaves_api_servers_stale(&self, record: &ClusterRecord) -> bool {
+        let bump = match self.params() {
+            Some(OperationParams::RestoreInPlace(params)) => params.bump,
+            Some(OperationParams::RescueCluster(params)) => params.bump,
+            Some(OperationParams::ReturnFromRestore(_)) => RevisionBump::Disabled,
+            _ => return false,
+        };
+        let asks_for_restart = self.warning_texts().iter().any(|text| text.contains(RESTART_API_SERVERS));
+        let has_static_pods = record.members.iter().any(|member| member.layout.is_static_pod());
+        bump == RevisionBump::Disabled && (!has_static_pods || asks_for_restart)
+    }
+}
 
 #[quorate_macros::boxed_futures]
 impl Planner {
@@ -70,7 +87,7 @@ fn api_server_warning(addresses: &[String], is_bumped: bool) -> Warning {
     let action = if is_bumped {
         "API servers can keep running, because the revision bump makes them reload. Afterwards, restart"
     } else {
-        "Afterwards, restart every API server, and then"
+        RESTART_API_SERVERS
     };
     Warning::Cost(format!("{servers}. {action} kube-controller-manager, kube-scheduler and the kubelets."))
 }

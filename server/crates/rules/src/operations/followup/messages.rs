@@ -41,6 +41,7 @@ impl Followup {
                 (Unknown, "No write or lease renewal was seen. No regular activity is known from before.".into())
             }
             State::LeaseOnly => (Unknown, "It renews a lease, but etcd can permit that without a login.".into()),
+            State::MayBeStale => (Unknown, MAY_BE_STALE.into()),
             State::Unreadable => (Unknown, "The console could not observe its keys.".into()),
             State::TakenOver => (Unknown, "A later operation has taken over the check.".into()),
         };
@@ -80,6 +81,8 @@ impl Followup {
 }
 
 const UNREADABLE: &str = "The cluster does not serve clients now, or the console cannot read it.";
+const MAY_BE_STALE: &str = "It writes again, but the revision went back, so kube-apiserver serves stale data until it \
+    restarts. Its keys do not show a restart. Restart every API server that has run since before the operation.";
 
 impl Tracked {
     fn instance_noun(&self) -> &'static str {

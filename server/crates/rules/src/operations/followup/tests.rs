@@ -136,6 +136,35 @@ fn api_server_can_return_at_another_address() {
 }
 
 #[test]
+fn api_server_that_writes_is_not_back_after_the_revision_went_back() {
+    let written = [key("10.0.0.1", START + 1, None)];
+    let reverted = |list: &ApplicationList| {
+        let mut check = started(1, ClientRisk::Data, list);
+        check.leaves_api_servers_stale = true;
+        check
+    };
+    assert_eq!(begin(reverted(&folder())).poll(&[], true, 1), Back);
+    assert_eq!(begin(reverted(&kubernetes())).poll(&[], true, 1), Unknown, "without masterleases");
+
+    let mut check = reverted(&kubernetes());
+    check.expect_api_servers(&kubernetes().all()[0], ["10.0.0.1".into()].into());
+    let mut rolled_back = check.clone();
+    rolled_back.begin(&ended(OperationKind::RestoreInPlace, OperationState::RolledBack, 1));
+    rolled_back.poll(&[], false, 0);
+    assert_eq!(rolled_back.poll(&written, false, 1), Back);
+
+    let mut check = begin(check);
+    assert_eq!(check.poll(&[], false, HOUR), Silent);
+    let mut later = begin(started(2, ClientRisk::Version, &kubernetes()));
+    later.take_over(&mut check.clone());
+    later.poll(&[], false, 0);
+    for mut check in [check, later] {
+        assert_eq!(check.poll(&written, false, HOUR), Unknown);
+        assert!(check.verdicts().applications[0].reason.contains("Restart every API server"), "{check:?}");
+    }
+}
+
+#[test]
 fn renewed_lease_does_not_prove_a_login() {
     let renewed = [key("a", 1, Some(10))];
     assert_eq!(with_period(ClientRisk::Ca, Period::Lease(10)).poll(&renewed, false, 1), Back);
