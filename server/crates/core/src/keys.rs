@@ -18,6 +18,7 @@ mod leases;
 mod masked;
 mod members;
 mod opened;
+mod own_renewals;
 mod preview;
 mod recorded;
 mod revision_history;
@@ -72,6 +73,7 @@ struct KeyCaches {
     clients: KeyClientCache,
     etcd_grants: EtcdGrantCache,
     indexes: IdleCache<IndexMaintainer>,
+    own_renewals: own_renewals::OwnRenewals,
 }
 
 #[quorate_macros::boxed_futures]

@@ -22,6 +22,7 @@ use quorate_keys::VisibleKeys;
 use quorate_keys::bulk::count_all_keys;
 use quorate_rules::keys::needs_cluster_name;
 use quorate_store::KeyWriter;
+use tokio::time::Instant;
 
 const DEFAULT_PAGE_SIZE: u32 = 100;
 const MAX_PAGE_SIZE: u32 = 500;
@@ -92,6 +93,7 @@ impl Keys {
         }
         let client = self.writable_key_client(cluster).await?;
         self.audit.record(AuditDraft::by(actor, "lease.keep_alive", &object).detail(&detail)).await?;
+        self.caches.own_renewals.record(cluster, id.0.cast_signed(), Instant::now() + REQUEST_TIMEOUT);
         match client.member().keep_lease_alive(id.0.cast_signed(), REQUEST_TIMEOUT).await {
             Ok(ttl) if ttl > 0 => {}
             Ok(_) => {
@@ -107,6 +109,11 @@ impl Keys {
         }
         let reply = self.read_lease(cluster, id).await?.ok_or_else(|| lease_not_found(id))?;
         Ok(lease_view(reply, &visible, MAX_KEYS_IN_LIST))
+    }
+
+    /// Whether a user can have renewed the lease in the console since `since`.
+    pub(crate) fn has_renewed_lease(&self, cluster: &ClusterId, lease: i64, since: Instant) -> bool {
+        self.caches.own_renewals.has_since(cluster, lease, since)
     }
 
     /// Revokes a lease, which deletes its keys. Their values are first saved in a key export; importing it with

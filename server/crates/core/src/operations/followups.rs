@@ -232,7 +232,7 @@ impl Operations {
         let has_succeeded = previous.is_some();
         let mut reader = previous.or_else(|| {
             let client = live.voter_clients(&cluster).into_iter().next()?;
-            Some(Reader::new(self.store.clone(), cluster.clone(), client))
+            Some(Reader::new(self.store.clone(), self.keys.clone(), cluster.clone(), client))
         });
         let applications = check.record.polled();
         let readings = match &mut reader {

@@ -82,6 +82,7 @@ async fn applications_are_back_silent_or_unknown_across_a_restart_of_the_console
 
     // Neither the console's own write nor one by patronictl is a sign of life.
     fixture.write("/rates/a", "2").await;
+    fixture.write("/service/pg/members/db9", "{}").await;
     fixture.put("/service/pg/config", r#"{"ttl":5,"pause":true}"#).await;
     fixture.put("/orders/a", "2").await;
     let fixture = fixture.restart().await;

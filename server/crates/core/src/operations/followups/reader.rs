@@ -1,6 +1,7 @@
 //! Reads the signs of life of applications through one member. A reader is dropped after any error, so that its
 //! evidence has no gap.
 
+use crate::keys::Keys;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::applications::list::ApplicationKind;
 use quorate_domain::keys::Key;
@@ -18,9 +19,12 @@ const MAX_LEASES_PER_FOLDER: usize = 5;
 
 pub(super) struct Reader {
     store: Store,
+    keys: Keys,
     cluster: ClusterId,
     client: MemberClient,
     created: Instant,
+    /// When the latest reading of the leases began.
+    leases_read_at: Instant,
     renewals: Renewals,
     /// One key for each lease in a folder. A large folder is expensive to list, and the watch reports its new keys.
     leased_keys: BTreeMap<Key, Vec<Pair>>,
@@ -49,9 +53,10 @@ pub(super) fn prefix_watch(prefix: &Key, start: i64) -> WatchRange {
 
 #[quorate_macros::boxed_futures]
 impl Reader {
-    pub(super) fn new(store: Store, cluster: ClusterId, client: MemberClient) -> Self {
+    pub(super) fn new(store: Store, keys: Keys, cluster: ClusterId, client: MemberClient) -> Self {
         let (leased_keys, watches) = (BTreeMap::new(), BTreeMap::new());
-        Self { store, cluster, client, created: Instant::now(), renewals: Renewals::default(), leased_keys, watches }
+        let (created, renewals) = (Instant::now(), Renewals::default());
+        Self { store, keys, cluster, client, created, leases_read_at: created, renewals, leased_keys, watches }
     }
 
     /// Returns a reading for each application, or `None` if the member does not serve clients throughout.
@@ -106,7 +111,7 @@ impl Reader {
         let directory = tracked.directory();
         match tracked.application.kind {
             ApplicationKind::PatroniV2 => Ok(Vec::new()),
-            ApplicationKind::Patroni | ApplicationKind::Kubernetes => first_keys(&self.client, &directory).await,
+            ApplicationKind::Patroni | ApplicationKind::Kubernetes => self.instance_keys(&directory).await,
             ApplicationKind::Folder => {
                 if let Some(known) = self.leased_keys.get(&directory) {
                     return Ok(known.clone());
@@ -121,7 +126,22 @@ impl Reader {
         }
     }
 
-    async fn read_leases(&self, ids: BTreeSet<i64>) -> Result<Vec<LeaseReading>, EtcdError> {
+    /// A key that the console wrote last gets the revision 0, so that this write is no sign of life.
+    async fn instance_keys(&self, directory: &Key) -> Result<Vec<Pair>, EtcdError> {
+        let (from, end) = (directory.0.clone(), RangeEnd::of_prefix(directory.as_bytes()));
+        let range = Range { from, end, limit: MAX_KEYS, serializable: true, ..Range::default() };
+        let mut pairs = self.client.range(&range, CALL_TIMEOUT).await?.pairs;
+        for pair in &mut pairs {
+            if !is_foreign(&self.store, &self.cluster, pair).await {
+                pair.mod_revision = 0;
+            }
+        }
+        Ok(pairs)
+    }
+
+    /// Omits the leases that the console has renewed, so that their next reading is not compared with an earlier one.
+    async fn read_leases(&mut self, ids: BTreeSet<i64>) -> Result<Vec<LeaseReading>, EtcdError> {
+        let previous = std::mem::replace(&mut self.leases_read_at, Instant::now());
         let mut readings = Vec::new();
         for id in ids {
             let asked_at = self.millis();
@@ -129,6 +149,7 @@ impl Reader {
             let (remaining_seconds, granted_seconds, answered_at) = (lease.ttl, lease.granted, self.millis());
             readings.push(LeaseReading { id, remaining_seconds, granted_seconds, asked_at, answered_at });
         }
+        readings.retain(|lease| !self.keys.has_renewed_lease(&self.cluster, lease.id, previous));
         Ok(readings)
     }
 
@@ -194,11 +215,16 @@ async fn watch_for_write(
                 continue;
             }
             examined = event.pair.mod_revision;
-            let version = [(examined, Some(event.pair.value.as_slice()))];
-            let own = store.key_writes(cluster, &event.pair.key, &version).await;
-            if own.is_ok_and(|writes| writes.iter().all(Vec::is_empty)) {
+            if is_foreign(store, cluster, &event.pair).await {
                 return Ok(());
             }
         }
     }
+}
+
+/// Whether a client other than the console has put this version of the key.
+async fn is_foreign(store: &Store, cluster: &ClusterId, pair: &Pair) -> bool {
+    let version = [(pair.mod_revision, Some(pair.value.as_slice()))];
+    let own = store.key_writes(cluster, &pair.key, &version).await;
+    own.is_ok_and(|writes| writes.iter().all(Vec::is_empty))
 }

@@ -64,7 +64,7 @@ impl Operations {
         let folders = self.clusters.known_applications(cluster).folders;
         let mut open = Tracked::all(&ApplicationList { folders, ..ApplicationList::default() });
 
-        let mut reader = Reader::new(self.store.clone(), cluster.clone(), client);
+        let mut reader = Reader::new(self.store.clone(), self.keys.clone(), cluster.clone(), client);
         loop {
             let readings = reader.read(&open).await?;
             for (tracked, reading) in std::mem::take(&mut open).into_iter().zip(readings) {
