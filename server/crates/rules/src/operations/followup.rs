@@ -29,6 +29,8 @@ const MIN_RECONNECT_SECONDS: u64 = 10;
 const MAX_RECONNECT_SECONDS: u64 = 120;
 /// The time after which a check of an unreadable cluster ends.
 const MAX_UNREADABLE_MILLIS: u64 = 5 * 60_000;
+/// How often the read of one application can fail in a working cluster, before its check ends.
+const MAX_FAILED_READS: u8 = 3;
 /// For how long after an operation its outage can hide the periods from the next sample.
 const MAX_INHERITED_AGE_MILLIS: u64 = 10 * 60_000;
 /// The TTL of an API server's key in `masterleases/`, which it rewrites every ten seconds.
@@ -80,6 +82,8 @@ pub struct Tracked {
     state: State,
     has_renewed: bool,
     is_unreadable: bool,
+    #[serde(default)]
+    failed_reads: u8,
     was_silent: bool,
 }
 
@@ -142,6 +146,7 @@ impl Tracked {
             state: State::Waiting,
             has_renewed: false,
             is_unreadable: false,
+            failed_reads: 0,
             was_silent: false,
         }
     }
@@ -379,6 +384,11 @@ impl Followup {
             tracked.is_unreadable = reading.is_none() || is_stale;
             if let Some(reading) = reading {
                 tracked.observe(reading, self.leaves_api_servers_stale);
+            } else if tracked.state == State::Waiting {
+                tracked.failed_reads += 1;
+                if tracked.failed_reads >= MAX_FAILED_READS {
+                    tracked.state = State::Unreadable;
+                }
             }
             let is_overdue = observed_millis >= 1000 * (tracked.wait_seconds() + self.reconnect_seconds);
             if tracked.state == State::Waiting && is_overdue {

@@ -1,5 +1,5 @@
-//! Reads the signs of life of applications through one member. A reader is dropped after any error, so that its
-//! evidence has no gap.
+//! Reads the signs of life of applications through one member. A reader is dropped when that member fails, so
+//! that its evidence has no gap.
 
 use crate::keys::Keys;
 use quorate_domain::ClusterId;
@@ -59,15 +59,17 @@ impl Reader {
         Self { store, keys, cluster, client, created, leases_read_at: created, renewals, leased_keys, watches }
     }
 
-    /// Returns a reading for each application, or `None` if the member does not serve clients throughout.
+    /// Returns a reading for each application whose keys are readable, or `None` if the member does not serve
+    /// clients throughout.
     pub(super) async fn read(&mut self, applications: &[Tracked]) -> Option<Vec<Option<Reading>>> {
         let probe = &applications.first()?.application.prefix;
         let (revision, term) = self.position(probe).await?;
 
         let (mut pages, mut leases) = (Vec::new(), BTreeSet::new());
         for tracked in applications {
-            let page = self.keys(tracked).await.ok()?;
-            for pair in &page {
+            // The second position shows whether the member has failed, or only this read.
+            let page = self.keys(tracked).await.ok();
+            for pair in page.iter().flatten() {
                 leases.insert(pair.lease);
             }
             pages.push(page);
@@ -86,6 +88,10 @@ impl Reader {
                 readings.push(self.read_v2(tracked).await);
                 continue;
             }
+            let Some(page) = page else {
+                readings.push(None);
+                continue;
+            };
             let directory = tracked.directory();
             let seen = |pair: &Pair| {
                 let lease = leases.iter().find(|lease| lease.id == pair.lease && renewed.contains(&lease.id));
@@ -93,7 +99,7 @@ impl Reader {
                 SeenKey { name: name_in(&directory, pair), position: pair.mod_revision, renewed_ttl }
             };
             let keys = page.iter().map(seen).collect();
-            readings.push(Some(Reading { position: revision, keys, has_write: self.has_write(tracked)? }));
+            readings.push(self.has_write(tracked).map(|has_write| Reading { position: revision, keys, has_write }));
         }
         Some(readings)
     }
@@ -101,10 +107,13 @@ impl Reader {
     /// The revision and the Raft term. The read is linearizable, so it fails on a member that is cut off.
     async fn position(&self, probe: &Key) -> Option<(i64, u64)> {
         let range = Range { count_only: true, ..Range::single(probe.0.clone()) };
-        let revision = self.client.range(&range, CALL_TIMEOUT).await.ok()?.revision;
-        let status = self.client.status(CALL_TIMEOUT).await.ok()?.status;
+        // etcd checks the permission only after it has confirmed the quorum.
+        if self.client.range(&range, CALL_TIMEOUT).await.is_err_and(|error| !error.is_denied()) {
+            return None;
+        }
+        let reply = self.client.status(CALL_TIMEOUT).await.ok()?;
         // During an alarm, no client can write.
-        status.errors.is_empty().then_some((revision, status.raft_term.0))
+        reply.alarms().is_empty().then_some((reply.status.revision.0.cast_signed(), reply.status.raft_term.0))
     }
 
     async fn keys(&mut self, tracked: &Tracked) -> Result<Vec<Pair>, EtcdError> {

@@ -199,6 +199,19 @@ fn nothing_is_silent_while_the_cluster_is_unreadable() {
 }
 
 #[test]
+fn unreadable_folder_is_soon_unknown_and_does_not_affect_the_others() {
+    let list = ApplicationList { folders: vec![Key::raw("/a/"), Key::raw("/b/")], ..Default::default() };
+    let mut check = begin(started(1, ClientRisk::Login, &list));
+    for _ in 0..MAX_FAILED_READS {
+        assert_eq!(check.verdicts().count(Waiting), 2);
+        check.observe(&[None, Some(Reading { position: START, ..Reading::default() })], 1);
+    }
+    assert_eq!(check.poll(&[], true, 2), Unknown);
+    let verdicts = check.verdicts().applications;
+    assert_eq!((&verdicts[0].prefix, verdicts[1].status), (&list.folders[0], Back));
+}
+
+#[test]
 fn clients_get_longer_to_reconnect_after_a_long_outage() {
     for (kind, seconds, silent_after) in [
         (OperationKind::RestoreInPlace, 50, 80_000),
