@@ -215,10 +215,12 @@ fn evaluate_space(needed: u64, free: Option<u64>, location: &str) -> (Verdict, S
 /// Patroni gets a warning of its own where it is detected.
 pub(crate) fn clients_warning(record: &ClusterRecord) -> Warning {
     let stop = match record.members.iter().any(|member| member.layout.is_static_pod()) {
-        true => "The Kubernetes control plane on these hosts stops too. Stop any other clients",
-        false => "Stop the clients",
+        true => "The Kubernetes control plane on these hosts stops too. ",
+        false => "",
     };
-    Warning::Cost(format!("{stop} first and restart them afterwards, because leases and locks go back with the data."))
+    Warning::Cost(format!(
+        "{stop}Leases and locks go back with the data. The console checks the applications afterwards."
+    ))
 }
 
 pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
@@ -333,6 +335,13 @@ pub(crate) mod tests {
         }
         let copied = Snapshot { etcd_checksum_valid: None, content: None, ..sample() };
         assert_eq!(verdicts(&copied), [Verdict::Pass, Verdict::Warn, Verdict::Warn]);
+    }
+
+    #[test]
+    fn clients_are_not_told_to_stop_or_restart() {
+        let warning = clients_warning(&quorate_domain::fixtures::cluster_record());
+        let expected = "Leases and locks go back with the data. The console checks the applications afterwards.";
+        assert!(matches!(&warning, Warning::Cost(text) if text == expected), "{warning:?}");
     }
 
     #[test]
