@@ -5,7 +5,7 @@ use super::crash::sigkill_in_every_step;
 use super::{LabEnv, TIMEOUT};
 use quorate_domain::operations::acceptance::PATRONI_OUTAGE;
 use quorate_testkit::app::text;
-use quorate_testkit::etcd::ETCD_3_5;
+use quorate_testkit::etcd::{ETCD_3_5, link_etcd_binaries};
 use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
@@ -200,6 +200,7 @@ async fn soak_patroni_on_the_v2_api_is_protected_in_a_restore_and_keeps_its_conf
     let found = cluster.get("/patroni").await;
     assert!(found[0]["uses_v2_api"] == true && found[0]["nodes"][0]["role"] == "leader", "{found}");
 
+    link_etcd_binaries(cluster.env.app.data_dir(), ETCD_3_5);
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.take_verified_snapshot_id().await});
     let unpaused = cluster.plan("restore_in_place", restore.clone()).await;
     assert_eq!(unpaused["checks"].find_by("name", PATRONI_OUTAGE.check.name())["verdict"], "fail");
