@@ -144,7 +144,8 @@ pub(crate) async fn inspect_hosts(
         }
     }
     let member_hosts = join_all(registered.into_iter().map(async |(member, host)| {
-        let parts = planner.inspect(Some(host.clone()), &member.layout, &[Part::Config, Part::Service]).await;
+        // A second command beside the first would make a third attempt with a wrong sudo password, which can lock the account.
+        let parts = planner.inspect(Some(host.clone()), &member.layout, &[Part::Config]).await;
         let inspection = inspect_for_restore(&member, &parts, token).await;
         MemberHost { member, host, inspection }
     }));
@@ -153,7 +154,7 @@ pub(crate) async fn inspect_hosts(
 
 const INSPECT_SCRIPT: &str = include_str!("inspect.sh");
 
-/// Adds the restore tool and the data directory to the parts `Config` and `Service` of a member.
+/// Adds the restore tool and the data directory to the part `Config` of a member, and `Service` if it is missing.
 pub(crate) async fn inspect_for_restore(
     member: &ClusterMemberRecord,
     inspection: &Inspection,
@@ -164,14 +165,21 @@ pub(crate) async fn inspect_for_restore(
         return Err("data directory unknown".into());
     }
     let connection = inspection.connection.as_deref().ok_or("not connected")?;
-    let (config, status) = (inspection.config.clone()?, inspection.service.clone()?);
+    let config = inspection.config.clone()?;
     config.cache_tools(connection).await?;
     let config_before_loopback = match is_closed_to_clients(member, &config) {
         true => config_before_loopback(connection, &config).await?,
         false => None,
     };
     let command = Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]);
-    let output = connection.run(command.root().deadline(INSPECT_TIMEOUT)).await?;
+    let status = async {
+        match &inspection.service {
+            Ok(status) => Ok(status.clone()),
+            Err(_) => crate::inspection::service::status(connection, &member.layout).await,
+        }
+    };
+    let (status, output) = tokio::join!(Box::pin(status), connection.run(command.root().deadline(INSPECT_TIMEOUT)));
+    let (status, output) = (status?, output?);
     let output = output.text();
     let fields = parse(&output);
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();
