@@ -140,7 +140,10 @@ impl PlanningContext {
                 (listed.clone(), state.clone(), record.cloned(), host.flatten().cloned());
             async move {
                 let layout = record.as_ref().map_or_else(Layout::default, |record| record.layout.clone());
-                ClusterMember { listed, state, record, inspection: planner.inspect(host, &layout, parts).await }
+                // No plan replaces the binaries of an unhealthy member, and its disk may be stalled.
+                let parts =
+                    Vec::from_iter(parts.iter().copied().filter(|part| state.healthy || *part != Part::Binaries));
+                ClusterMember { listed, state, record, inspection: planner.inspect(host, &layout, &parts).await }
             }
         });
         let mut members = join_hosts(inspections.collect()).await;
