@@ -264,10 +264,7 @@ impl Planner {
         };
 
         let now = self.environment.now();
-        let mut summary = inspection.read_process(member, down, matches!(has_new_image, Ok(true)), now).await?;
-        if let Err(error) = has_new_image {
-            summary.unverified = Some(quotable(&format!("cannot read etcd's image: {error}")));
-        }
+        let summary = inspection.read_process(member, down, has_new_image, now).await?;
         Ok((inspection, summary))
     }
 

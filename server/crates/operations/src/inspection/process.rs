@@ -74,12 +74,12 @@ pub(crate) struct RunningMember {
 #[quorate_macros::boxed_futures]
 impl Inspection {
     /// Adds the process and the TLS files to the configuration and the service. Returns the input of the diagnosis, which
-    /// has no secrets.
+    /// has no secrets. `image` says whether a container's image has changed.
     pub async fn read_process(
         &mut self,
         member: &ClusterMemberRecord,
         is_down: bool,
-        has_new_image: bool,
+        image: Result<bool, RemoteError>,
         now: Timestamp,
     ) -> Result<MemberInspection, CallError> {
         self.host_access.clone()?;
@@ -104,12 +104,16 @@ impl Inspection {
             true => ConfigError::Unsupported,
             false => ConfigError::Invalid(quotable(&error.to_string())),
         });
+        let has_new_image = matches!(image, Ok(true));
         let mut sample = Sample { layout, config, status, has_new_image, output, log: Vec::new() };
         if is_down || !sample.is_running() {
             sample.log = Box::pin(read_log(host, layout, sample.is_running())).await?;
         }
 
         let mut summary = sample.summary(&tls, tls_error, now);
+        if let Err(error) = image {
+            summary.unverified = Some(quotable(&format!("cannot read etcd's image: {error}")));
+        }
         // A plain container restarts with the same command and variables.
         if self.is_config_unsupported && !layout.is_plain_container() {
             summary.unverified = self.config.as_ref().err().map(|reason| quotable(&reason.to_string()));
