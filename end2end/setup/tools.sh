@@ -97,7 +97,8 @@ install_python_tool() {
 install_clients() {
   say "installing the Python and Rust clients of etcd"
   python3 -m venv "$CLIENT_TOOLS/python"
-  "$CLIENT_TOOLS/python/bin/pip" install --quiet --only-binary=grpcio etcd-sdk-python==0.0.7
+  # The library needs protobuf, but does not declare it.
+  "$CLIENT_TOOLS/python/bin/pip" install --quiet --only-binary=grpcio etcd-sdk-python==0.0.7 protobuf==7.37.1
   RUSTC_WORKSPACE_WRAPPER='' cargo install --locked --quiet --debug --force --path end2end/tests/clients/rust \
     --root "$CLIENT_TOOLS" --target-dir "$CLIENT_TOOLS/target"
 }
