@@ -174,7 +174,7 @@ pub(crate) async fn inspect_for_restore(
     let command = Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]);
     let status = async {
         match &inspection.service {
-            Ok(status) => Ok(status.clone()),
+            Ok(status) => Ok(*status),
             Err(_) => crate::inspection::service::status(connection, &member.layout).await,
         }
     };
