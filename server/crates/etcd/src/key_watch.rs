@@ -97,14 +97,16 @@ impl MemberClient {
             let first = stream.message().await?;
             let first = first
                 .ok_or_else(|| EtcdError::Malformed("the watch stream closed before the watch was created".into()))?;
-            let cancellation = first.canceled().then(|| (first.compact_revision(), first.cancel_reason().to_owned()));
+            // etcd refuses a watch inside the stream. Only an error makes `call` log in.
+            if first.canceled() && first.compact_revision() <= 0 {
+                return Err(EtcdError::watch_canceled(first.cancel_reason().to_owned()));
+            }
             let revision = first.header().map_or(0, etcd_client::ResponseHeader::revision);
-            Ok(((stream, revision), cancellation))
+            Ok(((stream, revision), first.canceled().then(|| first.compact_revision())))
         });
         match started.await.map_err(WatchEnd::Broken)? {
             (created, None) => Ok(created),
-            (_, Some((compacted, _))) if compacted > 0 => Err(WatchEnd::Compacted(compacted)),
-            (_, Some((_, reason))) => Err(WatchEnd::Broken(EtcdError::watch_canceled(reason))),
+            (_, Some(compacted)) => Err(WatchEnd::Compacted(compacted)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Client certificates and logins against a real etcd.
 
 use quorate_etcd::etcd_client::{Permission, UserAddOptions};
-use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials};
+use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials, WatchRange};
 use quorate_testkit::etcd::{CALL_TIMEOUT, ETCD_3_6, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd};
 use quorate_testkit::pki::Pki;
 use quorate_testkit::until::{until, until_some};
@@ -70,6 +70,9 @@ async fn logs_in_on_demand_and_again_after_a_restart() {
     let fresh = etcd.client(&etcd.root_credentials());
     let mut snapshot = fresh.snapshot(CALL_TIMEOUT).await.expect("a snapshot with a login");
     assert!(snapshot.next(CALL_TIMEOUT).await.expect("a chunk").is_some());
+    let range = WatchRange { from: KEY.to_vec(), ..WatchRange::default() };
+    assert!(anonymous.watch(&range, CALL_TIMEOUT).await.is_err(), "a watch needs a login");
+    assert!(etcd.client(&etcd.root_credentials()).watch(&range, CALL_TIMEOUT).await.is_ok(), "as the first request");
     // A restart invalidates all tokens.
     etcd.process_mut().kill();
     etcd.process_mut().run();
