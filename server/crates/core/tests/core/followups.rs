@@ -122,9 +122,9 @@ async fn soak_locked_out_applications_are_silent_until_they_write_or_renew_their
     let operation = fixture.switch_authentication(false).await;
     fixture.wait_for_statuses(&operation, 10_000, [Silent, Silent, Unknown]).await;
     fixture.put("/orders/a", "2").await;
-    until(SETTLE_TIMEOUT, "the applications are back", async || {
+    until(SETTLE_TIMEOUT, "the applications are no longer silent", async || {
         fixture.etcd.client(0).keep_lease_alive(lease, SETTLE_TIMEOUT).await.unwrap();
-        fixture.statuses_after(&operation, 5000).await == [Back, Back, Unknown]
+        fixture.statuses_after(&operation, 5000).await == [Unknown, Back, Unknown]
     })
     .await;
     assert_eq!(fixture.silence_finding().await, None);

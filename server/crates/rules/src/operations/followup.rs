@@ -77,10 +77,11 @@ pub struct Tracked {
     instances: BTreeSet<String>,
     /// The instances that have shown a sign of life since.
     alive: BTreeSet<String>,
+    /// The keys that still exist, and whose lease has been renewed since.
+    renewing: BTreeSet<String>,
     /// The position of the first reading. Later writes are signs of life.
     start: Option<i64>,
     state: State,
-    has_renewed: bool,
     is_unreadable: bool,
     #[serde(default)]
     failed_reads: u8,
@@ -122,6 +123,8 @@ pub struct Reading {
     pub keys: Vec<SeenKey>,
     /// Whether another client has put a key since [`Tracked::watch_from`].
     pub has_write: bool,
+    /// Whether this etcd release renews a lease only for a client that may write its keys.
+    pub checks_renewals: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -142,9 +145,9 @@ impl Tracked {
             period: None,
             instances: BTreeSet::new(),
             alive: BTreeSet::new(),
+            renewing: BTreeSet::new(),
             start: None,
             state: State::Waiting,
-            has_renewed: false,
             is_unreadable: false,
             failed_reads: 0,
             was_silent: false,
@@ -191,10 +194,15 @@ impl Tracked {
         let start = self.start.map_or(reading.position, |start| start.min(reading.position));
         self.start = Some(start);
 
-        if self.application.kind == ApplicationKind::Folder {
-            self.has_renewed |= reading.keys.iter().any(|key| key.renewed_ttl.is_some());
-        } else {
-            let alive = reading.keys.iter().filter(|key| key.position > start || key.renewed_ttl.is_some());
+        let renewing = reading.keys.iter().filter(|key| key.renewed_ttl.is_some() || self.renewing.contains(&key.name));
+        self.renewing = renewing.map(|key| key.name.clone()).collect();
+        // A Patroni that authentication has locked out renews its lease until it has to write.
+        let trusts_renewals = self.risk != ClientRisk::Login || reading.checks_renewals;
+        if self.application.kind != ApplicationKind::Folder {
+            let alive = reading
+                .keys
+                .iter()
+                .filter(|key| key.position > start || (trusts_renewals && key.renewed_ttl.is_some()));
             self.alive.extend(alive.map(|key| key.name.clone()));
         }
 
@@ -203,12 +211,19 @@ impl Tracked {
             self.state = State::InstancesAlive;
         } else if reading.has_write && self.counts_writes() {
             self.state = State::Wrote;
-        } else if self.has_renewed && self.risk != ClientRisk::Login {
+        } else if self.has_renewed() && trusts_renewals {
             self.state = State::Renewed;
+        } else if self.state == State::Silent {
+            self.state = self.state_without_sign();
         }
         if leaves_api_servers_stale && self.application.kind == ApplicationKind::Kubernetes && !self.is_polled() {
             self.state = State::MayBeStale;
         }
+    }
+
+    /// Whether a folder has a renewed lease, or each instance that has not written has one.
+    fn has_renewed(&self) -> bool {
+        self.alive.union(&self.renewing).count() >= self.instances.len().max(1)
     }
 
     fn wait_seconds(&self) -> u64 {
@@ -218,8 +233,8 @@ impl Tracked {
 
     fn state_without_sign(&self) -> State {
         match self.period {
-            _ if self.is_unreadable => State::Unreadable,
-            None | Some(Period::Lease(_)) if self.has_renewed => State::LeaseOnly,
+            _ if self.is_unreadable && self.state == State::Waiting => State::Unreadable,
+            None | Some(Period::Lease(_)) if self.has_renewed() => State::LeaseOnly,
             None => State::NoPeriod,
             Some(_) => State::Silent,
         }

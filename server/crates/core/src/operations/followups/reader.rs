@@ -6,6 +6,7 @@ use quorate_domain::ClusterId;
 use quorate_domain::clusters::applications::list::ApplicationKind;
 use quorate_domain::keys::Key;
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd, WatchEnd, WatchRange};
+use quorate_rules::clusters::patroni::etcd_requires_login_for_lease_renewal;
 use quorate_rules::operations::followup::{LeaseReading, Reading, Renewals, SeenKey, Tracked};
 use quorate_store::Store;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +64,7 @@ impl Reader {
     /// clients throughout.
     pub(super) async fn read(&mut self, applications: &[Tracked]) -> Option<Vec<Option<Reading>>> {
         let probe = &applications.first()?.application.prefix;
-        let (revision, term) = self.position(probe).await?;
+        let (revision, term, checks_renewals) = self.position(probe).await?;
 
         let (mut pages, mut leases) = (Vec::new(), BTreeSet::new());
         for tracked in applications {
@@ -99,21 +100,32 @@ impl Reader {
                 SeenKey { name: name_in(&directory, pair), position: pair.mod_revision, renewed_ttl }
             };
             let keys = page.iter().map(seen).collect();
-            readings.push(self.has_write(tracked).map(|has_write| Reading { position: revision, keys, has_write }));
+            readings.push(self.has_write(tracked).map(|has_write| Reading {
+                position: revision,
+                keys,
+                has_write,
+                checks_renewals,
+            }));
         }
         Some(readings)
     }
 
-    /// The revision and the Raft term. The read is linearizable, so it fails on a member that is cut off.
-    async fn position(&self, probe: &Key) -> Option<(i64, u64)> {
+    /// The revision, the Raft term, and whether the member checks renewals. The read is linearizable, so it fails on a
+    /// member that is cut off.
+    async fn position(&self, probe: &Key) -> Option<(i64, u64, bool)> {
         let range = Range { count_only: true, ..Range::single(probe.0.clone()) };
         // etcd checks the permission only after it has confirmed the quorum.
         if self.client.range(&range, CALL_TIMEOUT).await.is_err_and(|error| !error.is_denied()) {
             return None;
         }
         let reply = self.client.status(CALL_TIMEOUT).await.ok()?;
+        let checks_renewals = reply.status.version.parse().is_ok_and(etcd_requires_login_for_lease_renewal);
         // During an alarm, no client can write.
-        reply.alarms().is_empty().then_some((reply.status.revision.0.cast_signed(), reply.status.raft_term.0))
+        reply.alarms().is_empty().then_some((
+            reply.status.revision.0.cast_signed(),
+            reply.status.raft_term.0,
+            checks_renewals,
+        ))
     }
 
     async fn keys(&mut self, tracked: &Tracked) -> Result<Vec<Pair>, EtcdError> {

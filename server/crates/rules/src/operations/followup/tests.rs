@@ -54,7 +54,7 @@ impl Followup {
     /// Gives each application the same reading, and returns the first one's status.
     fn poll(&mut self, keys: &[SeenKey], has_write: bool, observed_millis: u64) -> ApplicationStatus {
         let position = keys.iter().map(|key| key.position).fold(START, i64::max);
-        let reading = Reading { position, keys: keys.to_vec(), has_write };
+        let reading = Reading { position, keys: keys.to_vec(), has_write, checks_renewals: false };
         self.observe(&vec![Some(reading); self.polled().len()], observed_millis);
         self.status()
     }
@@ -109,7 +109,7 @@ fn restored_patroni_keys_are_not_expected_back() {
 #[test]
 fn every_patroni_node_must_return() {
     for uses_v2_api in [false, true] {
-        let mut check = begin(started(1, ClientRisk::Login, &patroni(&["db1", "db2"], uses_v2_api)));
+        let mut check = begin(started(1, ClientRisk::Tls, &patroni(&["db1", "db2"], uses_v2_api)));
         assert_eq!(check.polled()[0].watch_from(), None, "patronictl writes too");
 
         let keys = [key("db1", START + 1, None), key("db2", START, None)];
@@ -162,6 +162,27 @@ fn api_server_that_writes_is_not_back_after_the_revision_went_back() {
         assert_eq!(check.poll(&written, false, HOUR), Unknown);
         assert!(check.verdicts().applications[0].reason.contains("Restart every API server"), "{check:?}");
     }
+}
+
+#[test]
+fn lease_of_patroni_proves_its_login_only_if_etcd_checks_renewals() {
+    let renewed = [key("db1", START, Some(30))];
+    let check = || begin(started(1, ClientRisk::Login, &patroni(&["db1"], false)));
+
+    let mut locked_out = check();
+    assert_eq!([locked_out.poll(&renewed, false, 1), locked_out.poll(&[], false, HOUR)], [Waiting, Silent]);
+    assert_eq!(locked_out.poll(&renewed, false, HOUR), Unknown);
+
+    let mut idle = check();
+    idle.poll(&renewed, false, 1);
+    assert_eq!(idle.poll(&[key("db1", START, None)], false, HOUR), Unknown, "an election has hidden the renewal");
+
+    let mut checked = check();
+    checked.observe(
+        &[Some(Reading { position: START, keys: renewed.into(), has_write: false, checks_renewals: true })],
+        1,
+    );
+    assert_eq!(checked.status(), Back);
 }
 
 #[test]
