@@ -19,6 +19,7 @@ use crate::plan::file_set::KnownGoodSet;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
+use quorate_domain::clusters::applications::Application;
 use quorate_domain::clusters::applications::list::ApplicationList;
 use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::verdict::{HostMaintenance, MemberVerdict};
@@ -146,6 +147,11 @@ pub trait ClusterStore: Send + Sync {
 
     /// The key prefixes of the Patroni clusters that findings know, by the name of their etcd cluster.
     async fn patroni_prefixes(&self, _cluster: &str) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// The applications that were added in the console.
+    async fn added_applications(&self, _id: &ClusterId) -> Result<Vec<Application>, StoreError> {
         Ok(Vec::new())
     }
 

@@ -1,5 +1,6 @@
 //! Judges clusters and their members.
 
+pub mod application_list;
 pub mod applications;
 pub mod at_work;
 pub mod config;

@@ -6,6 +6,7 @@ use crate::operations::Operations;
 use async_trait::async_trait;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState, StoragePurpose};
+use quorate_domain::clusters::applications::Application;
 use quorate_domain::clusters::applications::list::ApplicationList;
 use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::clusters::verdict::{HostMaintenance, MemberVerdict};
@@ -267,6 +268,10 @@ impl ClusterStore for ConsoleInventory {
     async fn patroni_prefixes(&self, cluster: &str) -> Result<Vec<String>, StoreError> {
         let Some(record) = self.0.store.cluster_by_name(cluster).await? else { return Ok(Vec::new()) };
         Ok(self.0.clusters.expected(&record.id, |expected| expected.patroni_prefixes().into_iter().collect()))
+    }
+
+    async fn added_applications(&self, id: &ClusterId) -> Result<Vec<Application>, StoreError> {
+        Ok(self.0.store.applications(Some(id)).await?.into_iter().map(|(_, application)| application).collect())
     }
 
     fn known_applications(&self, id: &ClusterId) -> ApplicationList {

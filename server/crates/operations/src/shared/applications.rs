@@ -10,6 +10,7 @@ use quorate_domain::clusters::applications::list::ApplicationList;
 use quorate_domain::clusters::applications::outline::{KeyOutline, v3_prefixes};
 use quorate_domain::keys::Key;
 use quorate_etcd::{EtcdError, MemberClient};
+use quorate_rules::clusters::application_list::divide_shared_folders;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -23,29 +24,38 @@ impl Planner {
             return ApplicationList { is_partial: true, ..ApplicationList::default() };
         };
 
+        let added = self.clusters.added_applications(cluster).await.unwrap_or_default();
+        let granted = Vec::from_iter(added.iter().flat_map(|application| application.prefixes.clone()));
+
         // The slower queries run to their end, because etcd logs a warning for an abandoned handshake or request.
         let mut queries = Vec::new();
         for member in &record.members {
             let limit = TIMEOUT + self.pool.distance_allowance(member.host.as_ref());
             let (planner, target, member) = (self.clone(), ClusterTarget::from(&record), MemberTarget::from(member));
-            let task = tokio::spawn(async move { timeout(limit, planner.query_applications(&target, &member)).await });
+            let granted = granted.clone();
+            let task =
+                tokio::spawn(
+                    async move { timeout(limit, planner.query_applications(&target, &member, &granted)).await },
+                );
             queries.push(task.map(|joined| joined.ok().and_then(Result::ok).and_then(Result::ok).ok_or(())));
         }
         if !queries.is_empty()
-            && let Ok((list, _)) = select_ok(queries).await
+            && let Ok(((list, outline), _)) = select_ok(queries).await
         {
-            return list;
+            return divide_shared_folders(list, &outline, &added);
         }
-        ApplicationList { is_partial: true, ..self.clusters.known_applications(cluster) }
+        let known = ApplicationList { is_partial: true, ..self.clusters.known_applications(cluster) };
+        divide_shared_folders(known, &self.clusters.known_keys(&record.name).await.unwrap_or_default(), &added)
     }
 
     async fn query_applications(
         &self,
         cluster: &ClusterTarget,
         member: &MemberTarget,
-    ) -> Result<ApplicationList, CallError> {
+        granted: &[Key],
+    ) -> Result<(ApplicationList, KeyOutline), CallError> {
         let client = self.client(cluster, member).await?;
-        Ok(self.read_applications(cluster, &client, &[]).await?.0)
+        Ok(self.read_applications(cluster, &client, granted).await?)
     }
 
     /// The list, and the keys behind it. These also show the neighbors of the prefixes in `granted`.

@@ -61,7 +61,7 @@ impl Operations {
 
     async fn sample_leases(&self, cluster: &ClusterId) -> Option<()> {
         let client = self.live().ok()?.voter_clients(cluster).into_iter().next()?;
-        let folders = self.clusters.known_applications(cluster).folders;
+        let folders = self.engine().ok()?.planner().applications(cluster).await.folders;
         let mut open = Tracked::all(&ApplicationList { folders, ..ApplicationList::default() });
 
         let mut reader = Reader::new(self.store.clone(), self.keys.clone(), cluster.clone(), client);
