@@ -334,6 +334,8 @@ async fn real_clients_work_after_each_operation_or_were_told_what_they_need() {
     scenario.run("set_authentication", scenario.cluster.auth_params(true)).await;
 
     let replaced = scenario.cluster.member_id(scenario.cluster.host(2)).await;
+    scenario.cluster.exec(2, "systemctl stop etcd").await;
+    scenario.cluster.wait_for_voters(2, 3).await;
     scenario.run("replace_member", scenario.cluster.replace_member_params(&replaced, 3)).await;
     scenario.update_endpoints(&scenario.endpoints("https", [0, 1, 3])).await;
     // etcd 3.6 has no v2 API.
