@@ -261,8 +261,8 @@ test("a cluster with an old Patroni gets ready for production by primary buttons
     await billing.expectToWork("secured");
     expect(() => billing.etcdctl(`get /service/${SCOPE}/leader`)).toThrow("permission denied");
     for (const { address } of wipedHosts) await expect(fetch(`http://${address}:2379/health`)).rejects.toThrow();
-    await expect(nodeRow(primary)).toContainText(/Leader.*running.*4\.1\.6/);
-    await expect(nodeRow(replica)).toContainText(/Replica.*streaming.*4\.1\.6/);
+    await expect(nodeRow(primary)).toContainText(/Leader.*running.*5\.0\.0/);
+    await expect(nodeRow(replica)).toContainText(/Replica.*streaming.*5\.0\.0/);
     await expect(region("Patroni")).toContainText("Replica available");
     const [scopes, nodes] = await region("Patroni").getByRole("table").evaluateAll((tables) => tables.map((table) => table.getBoundingClientRect().toJSON()));
     expect(nodes.top, "the tables do not overlap").toBeGreaterThanOrEqual(scopes.bottom);
