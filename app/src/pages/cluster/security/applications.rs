@@ -144,8 +144,8 @@ pub(super) fn panel(
         <section class="panel" aria-label="Applications">
             {panel_head("Applications", add)}
             <ProblemBox problem=applications.task.problem/>
-            {move || table()}
             {renewal}
+            {move || table()}
             {end}
         </section>
         {move || issued.get().map(show)}
