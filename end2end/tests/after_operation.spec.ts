@@ -32,6 +32,7 @@ test("an operation's page shows which applications are back, silent or unknown",
     await expect(row("Patroni in /service/pg/")).toContainText("Silent", { timeout: 90_000 });
     await expect(row("Patroni in /service/pg/")).toContainText("No activity from node db2. Its login probably");
     await expect(row("/rates/")).toContainText("Unknown");
+    await expect(page.getByText("Done, but an application is silent")).toBeVisible();
     await shotsWideAndNarrow(page, "applications-verdicts");
 
     await open(page, `/clusters/${cluster}`);
@@ -41,6 +42,7 @@ test("an operation's page shows which applications are back, silent or unknown",
     await open(page, `/operations/${summary.id}`);
     await put("/service/pg/members/db2");
     await expect(row("Patroni in /service/pg/")).toContainText("Active again: nodes db1 and db2");
+    await expect(page.getByText("Done and verified")).toBeVisible();
   } finally {
     // The page must not ask for a cluster that is gone.
     await page.goto("about:blank");

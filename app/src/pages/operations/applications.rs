@@ -13,8 +13,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const COLUMNS: [Column; 3] = [Column::text("Application"), Column::text("Status"), Column::text("Reason")];
 
 /// Appears when the operation has ended, and follows the verdicts for as long as they can change.
-pub(super) fn applications_panel(id: OperationId, has_ended: Memo<bool>) -> AnyView {
-    let verdicts = RwSignal::new(None::<ApplicationVerdicts>);
+pub(super) fn applications_panel(
+    id: OperationId,
+    has_ended: Memo<bool>,
+    verdicts: RwSignal<Option<ApplicationVerdicts>>,
+) -> AnyView {
     let can_change = memo(move || verdicts.with(|verdicts| verdicts.as_ref().is_none_or(|known| known.is_open)));
     Effect::new(move |_| {
         if !has_ended.get() || !can_change.get() {

@@ -25,6 +25,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::monitoring::findings::has_old_quorum_returned;
+use quorate_domain::operations::followup::{ApplicationStatus, ApplicationVerdicts};
 use quorate_domain::operations::plan::PlanView;
 use quorate_domain::operations::{
     LogKind, OperationAction, OperationDetail, OperationKind, OperationState, OperationSummary, Outage,
@@ -72,7 +73,9 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     let clients = (enables_tls && role != Role::Viewer).then(|| clients_panel(id.clone(), is_waiting));
     let client_risk = run.with_untracked(|r| OperationKind::parse(&r.detail.summary.kind)?.client_risk());
     let has_ended = memo(move || run.with(|r| !r.detail.summary.state.is_unfinished()));
-    let applications = client_risk.map(|_| applications_panel(id.clone(), has_ended));
+    let verdicts = RwSignal::new(None::<ApplicationVerdicts>);
+    let applications = client_risk.map(|_| applications_panel(id.clone(), has_ended, verdicts));
+    let has_silent = memo(move || verdicts.with(|all| all.iter().any(|all| all.count(ApplicationStatus::Silent) > 0)));
     let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
     view! {
         {browser_tab_title(title)}
@@ -83,7 +86,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
         </header>
         {run.with_untracked(print_only_header)}
         {status(run)}
-        {outcome_note(run, has_old_quorum)}
+        {outcome_note(run, has_old_quorum, has_silent)}
         {applications}
         {move || waiting_move.get().map(move_panel)}
         {clients}
@@ -198,7 +201,7 @@ fn existing_cluster(run: RwSignal<LiveOperation>) -> Memo<Option<ClusterId>> {
 }
 
 /// The result of a finished operation, or the reason why it is paused.
-fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>) -> AnyView {
+fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>, has_silent: Memo<bool>) -> AnyView {
     let is_key_operation = run.with_untracked(|r| changes_keys(&r.detail.plan.kind));
     let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan).filter(|_| !r.detail.cleaned_up));
     let is_cleanup = run.with_untracked(|r| r.detail.plan.kind == OperationKind::CleanUp.name());
@@ -280,8 +283,11 @@ fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>) -> Any
                      cluster.",
                     None => "The operation has finished. Each step's output shows what was checked.",
                 };
-                let title = if recheck_result == Some(false) { "Done, but the cluster is unstable" } else { "Done and verified" };
-                let tone = if recheck_result == Some(false) { Tone::Risk } else { Tone::Ok };
+                let (tone, title) = match recheck_result {
+                    Some(false) => (Tone::Risk, "Done, but the cluster is unstable"),
+                    _ if has_silent.get() => (Tone::Risk, "Done, but an application is silent"),
+                    _ => (Tone::Ok, "Done and verified"),
+                };
                 Some(view! { <Note tone=tone title=title><p>{health_message}</p>{link}{revert}</Note> }.boxed())
             }
             _ => None,
