@@ -83,7 +83,7 @@ pub(crate) fn add_revert_check(plan: &mut Plan, earlier: &SnapshotAuth, has_patr
     let mut clients = Vec::from_iter(users.map(|name| format!("the user {name}")));
     clients.extend(has_patroni.then(|| "Patroni".to_owned()));
     if !clients.is_empty() {
-        let message = format!("requests will time out until you restart these clients: {}", clients.join(", "));
+        let message = format!("clients that use a password time out until you restart them: {}", clients.join(", "));
         plan.checks.push(HANGING_LOGINS.failure("", message, REVERT_ADVICE));
     }
 }
