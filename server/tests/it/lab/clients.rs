@@ -247,7 +247,7 @@ impl Scenario {
             .iter()
             .map(|line| line.to_lowercase())
             .any(|it| it.contains("restart") && it.contains(name));
-        let is_named = self.has_finding("application_silent", &[&prefix]).await;
+        let is_named = happens(VERDICT_LAG, async || self.has_finding("application_silent", &[&prefix]).await).await;
 
         self.clients[index].restart().await;
         if !starts_working(&self.clients[index]).await {
