@@ -4,7 +4,7 @@ mod programs;
 
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
-use Cell::{Announced, Endpoints, Restart, Works};
+use Cell::{Endpoints, Restart, Works};
 use programs::{Client, Program};
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::Acceptance;
@@ -34,7 +34,7 @@ const EXPECTED: [(&str, [Cell; 7]); 7] = [
     ("replace_member", [Works, Works, Endpoints, Works, Works, Works, Works]),
     ("upgrade_cluster", [Works; 7]),
     ("restore_in_place", [Works; 7]),
-    ("return_from_restore", [Restart, Works, Announced, Works, Works, Works, Works]),
+    ("return_from_restore", [Restart, Works, Restart, Works, Works, Works, Works]),
     ("rescue_cluster", [Works; 7]),
 ];
 
@@ -57,8 +57,6 @@ enum Cell {
     Endpoints,
     /// The plan says that the client must restart, and `application_silent` names it until then.
     Restart,
-    /// The plan says that the client must restart. Its verdict is unknown, because it writes with or without a restart.
-    Announced,
     Wrong(&'static str),
 }
 
@@ -173,10 +171,8 @@ impl Scenario {
                 let prefix = PROGRAMS[index].prefix();
                 let is_back =
                     verdicts["applications"].items().any(|it| text(&it["prefix"]) == prefix && it["status"] == "back");
-                row[index] = match self.restart(index).await {
-                    Announced if is_back => Cell::Wrong("called back while it was broken"),
-                    cell => cell,
-                };
+                let cell = self.restart(index).await;
+                row[index] = if is_back { Cell::Wrong("called back while it was broken") } else { cell };
             } else if progress.is_misjudged {
                 row[index] = Cell::Wrong("called silent while it worked");
             }
@@ -249,6 +245,7 @@ impl Scenario {
             .any(|it| it.contains("restart") && it.contains(name));
         let is_named = happens(VERDICT_LAG, async || self.has_finding("application_silent", &[&prefix]).await).await;
 
+        self.clients[index].shut_down().await;
         self.clients[index].restart().await;
         if !starts_working(&self.clients[index]).await {
             return Cell::Wrong("broken even after a restart");
@@ -258,7 +255,7 @@ impl Scenario {
         }
         match (is_announced, is_named) {
             (true, true) => Restart,
-            (true, false) => Announced,
+            (true, false) => Cell::Wrong("no finding names it"),
             (false, true) => Cell::Wrong("needs a restart that the plan omits"),
             (false, false) => Cell::Wrong("broken without a word"),
         }

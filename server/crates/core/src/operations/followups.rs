@@ -208,7 +208,8 @@ impl Operations {
     async fn poll_applications(&self, check: &mut OpenCheck, unfinished: &[OperationSummary]) -> Result<(), CoreError> {
         let now = self.clock.now();
         let elapsed = check.polled_at.map(|at| now.0.abs_diff(at.0));
-        if !check.record.is_waiting() && elapsed.is_some_and(|millis| millis < SILENT_INTERVAL_MILLIS) {
+        let is_urgent = check.record.is_waiting() || check.record.awaits_restart();
+        if !is_urgent && elapsed.is_some_and(|millis| millis < SILENT_INTERVAL_MILLIS) {
             return Ok(());
         }
         let step = check.polled_at.replace(now).map_or(0, |at| now.since(at)).min(MAX_STEP_MILLIS);

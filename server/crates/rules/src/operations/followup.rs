@@ -6,11 +6,13 @@
 mod messages;
 mod periods;
 mod renewals;
+mod stops;
 #[cfg(test)]
 mod tests;
 
 pub use periods::{RevisionTimes, WINDOW_MILLIS, write_period};
 pub use renewals::{LeaseReading, Renewals};
+pub use stops::Stops;
 
 use quorate_domain::clusters::applications::list::{ApplicationKind, ApplicationList, ListedApplication};
 use quorate_domain::keys::Key;
@@ -79,6 +81,9 @@ pub struct Tracked {
     alive: BTreeSet<String>,
     /// The keys that still exist, and whose lease has been renewed since.
     renewing: BTreeSet<String>,
+    /// The API servers that have shut down since.
+    #[serde(default)]
+    stopped: BTreeSet<String>,
     /// The position of the first reading. Later writes are signs of life.
     start: Option<i64>,
     state: State,
@@ -108,9 +113,9 @@ enum State {
     NoPeriod,
     /// Only a lease is renewed, which etcd can permit without a login.
     LeaseOnly,
-    /// Kubernetes writes, but its keys do not show whether it has restarted: the holder of an API server's identity
-    /// lease survives a restart, and a running server also recreates its key in `masterleases/` after an outage.
+    /// Kubernetes writes, but not every API server has been seen to restart.
     MayBeStale,
+    StaleDismissed,
     Unreadable,
     TakenOver,
 }
@@ -125,6 +130,8 @@ pub struct Reading {
     pub has_write: bool,
     /// Whether this etcd release renews a lease only for a client that may write its keys.
     pub checks_renewals: bool,
+    /// The API servers that have shut down since the previous poll.
+    pub stopped: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -146,6 +153,7 @@ impl Tracked {
             instances: BTreeSet::new(),
             alive: BTreeSet::new(),
             renewing: BTreeSet::new(),
+            stopped: BTreeSet::new(),
             start: None,
             state: State::Waiting,
             is_unreadable: false,
@@ -182,11 +190,11 @@ impl Tracked {
 
     /// The revision from which the prefix must be watched.
     pub fn watch_from(&self) -> Option<i64> {
-        self.start.filter(|_| self.counts_writes()).map(|start| start + 1)
+        self.start.filter(|_| self.counts_writes() && self.state != State::MayBeStale).map(|start| start + 1)
     }
 
     fn is_polled(&self) -> bool {
-        matches!(self.state, State::Waiting | State::Silent)
+        matches!(self.state, State::Waiting | State::Silent | State::MayBeStale)
     }
 
     fn observe(&mut self, reading: &Reading, leaves_api_servers_stale: bool) {
@@ -216,8 +224,12 @@ impl Tracked {
         } else if self.state == State::Silent {
             self.state = self.state_without_sign();
         }
-        if leaves_api_servers_stale && self.application.kind == ApplicationKind::Kubernetes && !self.is_polled() {
-            self.state = State::MayBeStale;
+
+        self.stopped.extend(reading.stopped.iter().cloned());
+        let has_restarted = self.stopped.len().min(reading.keys.len()) >= self.instances.len().max(1);
+        let is_kubernetes = self.application.kind == ApplicationKind::Kubernetes;
+        if leaves_api_servers_stale && is_kubernetes && !self.is_polled() && !has_restarted {
+            (self.state, self.was_silent) = (State::MayBeStale, true);
         }
     }
 
@@ -323,7 +335,7 @@ impl Followup {
             return;
         }
         for tracked in &earlier.applications {
-            if let (State::Wrote | State::Renewed | State::MayBeStale, Some(period)) = (tracked.state, tracked.period) {
+            if let (State::Wrote | State::Renewed, Some(period)) = (tracked.state, tracked.period) {
                 self.set_period(&tracked.application.prefix, period);
             }
         }
@@ -358,6 +370,9 @@ impl Followup {
         for open in earlier.applications.iter_mut().filter(|tracked| tracked.is_polled()) {
             let mut next = Tracked::new(open.application.clone(), self.risk);
             (next.period, next.instances) = (open.period, open.instances.clone());
+            if !self.leaves_api_servers_stale {
+                next.stopped.clone_from(&open.stopped);
+            }
             if open.was_silent && self.risk != ClientRisk::NewCluster {
                 (next.risk, next.was_silent) = (open.risk, true);
             }
@@ -384,7 +399,7 @@ impl Followup {
         self.applications.iter_mut().find(|tracked| tracked.application == *application)
     }
 
-    /// The applications that are waiting or silent.
+    /// The applications that are waiting, silent or stale.
     pub fn polled(&self) -> Vec<Tracked> {
         self.applications.iter().filter(|tracked| tracked.is_polled()).cloned().collect()
     }
@@ -430,8 +445,18 @@ impl Followup {
     }
 
     pub fn dismiss(&mut self) {
-        let silent = self.applications.iter_mut().filter(|tracked| tracked.state == State::Silent);
-        silent.for_each(|tracked| tracked.state = State::Dismissed);
+        for tracked in &mut self.applications {
+            tracked.state = match tracked.state {
+                State::Silent => State::Dismissed,
+                State::MayBeStale => State::StaleDismissed,
+                other => other,
+            };
+        }
+    }
+
+    /// Whether slow polls could miss the shutdown of an API server.
+    pub fn awaits_restart(&self) -> bool {
+        self.applications.iter().any(|tracked| tracked.state == State::MayBeStale && !tracked.alive.is_empty())
     }
 
     pub fn is_waiting(&self) -> bool {

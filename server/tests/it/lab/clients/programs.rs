@@ -17,8 +17,9 @@ use tokio::process::{Child, Command};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../end2end/tests/clients");
 
+/// Kubernetes refuses to advertise a loopback address. Nothing connects to the advertised one.
 const API_SERVER: &str = "exec kube-apiserver --secure-port=$PORT --bind-address=127.0.0.1 \
-    --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --token-auth-file=users \
+    --advertise-address=192.0.2.1 --token-auth-file=users \
     --tls-cert-file=serving.crt --tls-private-key-file=serving.key --service-account-key-file=serving.crt \
     --service-account-signing-key-file=serving.key --service-account-issuer=test \
     --service-cluster-ip-range=10.96.0.0/24 2>>server.log";
@@ -159,6 +160,17 @@ impl Client {
             command.stdin(Stdio::null()).stdout(log.try_clone().expect("handle")).stderr(log).spawn().expect("sh")
         };
         self.processes = self.scripts().iter().map(start).collect();
+    }
+
+    /// Ends the API server as systemd and the kubelet do.
+    pub(super) async fn shut_down(&mut self) {
+        if self.program == Program::ApiServer {
+            let server = &mut self.processes[0];
+            let pid = server.id().expect("the server runs").to_string();
+            assert!(Command::new("kill").arg(pid).status().await.expect("kill").success());
+            server.wait().await.expect("the server ends");
+            self.processes.remove(0);
+        }
     }
 
     fn scripts(&self) -> Vec<String> {

@@ -7,7 +7,7 @@ use quorate_domain::clusters::applications::list::ApplicationKind;
 use quorate_domain::keys::Key;
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd, WatchEnd, WatchRange};
 use quorate_rules::clusters::patroni::etcd_requires_login_for_lease_renewal;
-use quorate_rules::operations::followup::{LeaseReading, Reading, Renewals, SeenKey, Tracked};
+use quorate_rules::operations::followup::{LeaseReading, Reading, Renewals, SeenKey, Stops, Tracked};
 use quorate_store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,6 +27,7 @@ pub(super) struct Reader {
     /// When the latest reading of the leases began.
     leases_read_at: Instant,
     renewals: Renewals,
+    stops: BTreeMap<Key, Stops>,
     /// One key for each lease in a folder. A large folder is expensive to list, and the watch reports its new keys.
     leased_keys: BTreeMap<Key, Vec<Pair>>,
     /// Each set has one task, which ends at the first write. Dropping the set cancels the watch.
@@ -55,9 +56,9 @@ pub(super) fn prefix_watch(prefix: &Key, start: i64) -> WatchRange {
 #[quorate_macros::boxed_futures]
 impl Reader {
     pub(super) fn new(store: Store, keys: Keys, cluster: ClusterId, client: MemberClient) -> Self {
-        let (leased_keys, watches) = (BTreeMap::new(), BTreeMap::new());
+        let (stops, leased_keys, watches) = Default::default();
         let (created, renewals) = (Instant::now(), Renewals::default());
-        Self { store, keys, cluster, client, created, leases_read_at: created, renewals, leased_keys, watches }
+        Self { store, keys, cluster, client, created, leases_read_at: created, renewals, stops, leased_keys, watches }
     }
 
     /// Returns a reading for each application whose keys are readable, or `None` if the member does not serve
@@ -99,15 +100,27 @@ impl Reader {
                 let renewed_ttl = lease.and_then(|lease| u32::try_from(lease.granted_seconds).ok());
                 SeenKey { name: name_in(&directory, pair), position: pair.mod_revision, renewed_ttl }
             };
-            let keys = page.iter().map(seen).collect();
+            let (keys, stopped) = (page.iter().map(seen).collect(), self.stopped_api_servers(tracked, &page, &leases));
             readings.push(self.has_write(tracked).map(|has_write| Reading {
                 position: revision,
                 keys,
                 has_write,
                 checks_renewals,
+                stopped,
             }));
         }
         Some(readings)
+    }
+
+    fn stopped_api_servers(&mut self, tracked: &Tracked, page: &[Pair], leases: &[LeaseReading]) -> Vec<String> {
+        if tracked.application.kind != ApplicationKind::Kubernetes {
+            return Vec::new();
+        }
+        let lease = |pair: &Pair| leases.iter().find(|lease| lease.id == pair.lease);
+        let keys = Vec::from_iter(page.iter().map(|pair| ((pair.key.clone(), pair.create_revision), lease(pair))));
+        let now = self.millis();
+        let stopped = self.stops.entry(tracked.directory()).or_default().observe(&keys, now);
+        stopped.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect()
     }
 
     /// The revision, the Raft term, and whether the member checks renewals. The read is linearizable, so it fails on a

@@ -41,7 +41,8 @@ impl Followup {
                 (Unknown, "No write or lease renewal was seen. No regular activity is known from before.".into())
             }
             State::LeaseOnly => (Unknown, "It renews a lease, but etcd can permit that without a login.".into()),
-            State::MayBeStale => (Unknown, MAY_BE_STALE.into()),
+            State::MayBeStale => (Unknown, format!("It {MAY_BE_STALE} {RESTART_API_SERVERS}")),
+            State::StaleDismissed => (Unknown, format!("It {MAY_BE_STALE} The finding was dismissed.")),
             State::Unreadable => (Unknown, "The console could not observe its keys.".into()),
             State::TakenOver => (Unknown, "A later operation has taken over the check.".into()),
         };
@@ -52,7 +53,8 @@ impl Followup {
 
     /// One finding names all silent applications. Its subject is the operation, because notifications show subjects.
     pub fn finding(&self) -> Option<Finding> {
-        let is_silent = |tracked: &&Tracked| tracked.state == State::Silent && !tracked.is_unreadable;
+        let is_silent =
+            |tracked: &&Tracked| matches!(tracked.state, State::Silent | State::MayBeStale) && !tracked.is_unreadable;
         let silent: Vec<&Tracked> = self.applications.iter().filter(is_silent).collect();
         let (first, others) = silent.split_first()?;
 
@@ -81,8 +83,8 @@ impl Followup {
 }
 
 const UNREADABLE: &str = "The cluster does not serve clients now, or the console cannot read it.";
-const MAY_BE_STALE: &str = "It writes again, but the revision went back, so kube-apiserver serves stale data until it \
-    restarts. Its keys do not show a restart. Restart every API server that has run since before the operation.";
+const MAY_BE_STALE: &str = "serves stale data until its API servers restart, because the revision went back.";
+const RESTART_API_SERVERS: &str = "Restart every API server, or dismiss the finding if you have already done so.";
 
 impl Tracked {
     fn instance_noun(&self) -> &'static str {
@@ -118,6 +120,9 @@ impl Tracked {
             Kind::Kubernetes => "Kubernetes",
             Kind::Folder => "The application",
         };
+        if self.state == State::MayBeStale {
+            return format!("{program} in {prefix} {MAY_BE_STALE}");
+        }
         if self.alive.is_empty() {
             return format!("{program} in {prefix} has been silent since the operation.");
         }
@@ -127,6 +132,9 @@ impl Tracked {
 
     /// The likely cause, and the cure.
     fn advice(&self) -> String {
+        if self.state == State::MayBeStale {
+            return RESTART_API_SERVERS.into();
+        }
         let kind = self.application.kind;
         let (endpoints, certificate, program) = match kind {
             Kind::Patroni => ("etcd3.hosts", "etcd3.cacert, cert and key", "Patroni"),

@@ -54,7 +54,7 @@ impl Followup {
     /// Gives each application the same reading, and returns the first one's status.
     fn poll(&mut self, keys: &[SeenKey], has_write: bool, observed_millis: u64) -> ApplicationStatus {
         let position = keys.iter().map(|key| key.position).fold(START, i64::max);
-        let reading = Reading { position, keys: keys.to_vec(), has_write, checks_renewals: false };
+        let reading = Reading { position, keys: keys.to_vec(), has_write, ..Reading::default() };
         self.observe(&vec![Some(reading); self.polled().len()], observed_millis);
         self.status()
     }
@@ -136,7 +136,7 @@ fn api_server_can_return_at_another_address() {
 }
 
 #[test]
-fn api_server_that_writes_is_not_back_after_the_revision_went_back() {
+fn api_server_is_back_only_after_a_restart_if_the_revision_went_back() {
     let written = [key("10.0.0.1", START + 1, None)];
     let reverted = |list: &ApplicationList| {
         let mut check = started(1, ClientRisk::Data, list);
@@ -160,7 +160,16 @@ fn api_server_that_writes_is_not_back_after_the_revision_went_back() {
     later.poll(&[], false, 0);
     for mut check in [check, later] {
         assert_eq!(check.poll(&written, false, HOUR), Unknown);
-        assert!(check.verdicts().applications[0].reason.contains("Restart every API server"), "{check:?}");
+        assert!(check.evidence().contains("stale data") && check.awaits_restart(), "{check:?}");
+
+        let mut dismissed = check.clone();
+        dismissed.dismiss();
+        assert_eq!((dismissed.status(), dismissed.finding(), dismissed.is_open()), (Unknown, None, false));
+
+        let shutdown = Reading { position: START + 2, stopped: vec!["10.0.0.1".into()], ..Reading::default() };
+        check.observe(&[Some(shutdown)], HOUR);
+        assert!(check.finding().is_some(), "it has not started again");
+        assert_eq!((check.poll(&[key("10.0.0.1", START + 3, None)], false, HOUR), check.finding()), (Back, None));
     }
 }
 
@@ -179,7 +188,7 @@ fn lease_of_patroni_proves_its_login_only_if_etcd_checks_renewals() {
 
     let mut checked = check();
     checked.observe(
-        &[Some(Reading { position: START, keys: renewed.into(), has_write: false, checks_renewals: true })],
+        &[Some(Reading { position: START, keys: renewed.into(), checks_renewals: true, ..Reading::default() })],
         1,
     );
     assert_eq!(checked.status(), Back);
