@@ -9,7 +9,9 @@ mod folders;
 mod format;
 mod history;
 mod key;
+pub mod kubernetes;
 mod line_ending;
+pub mod space;
 mod usage;
 mod value;
 

@@ -1,0 +1,1 @@
+//! Explains what fills an etcd database.
