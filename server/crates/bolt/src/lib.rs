@@ -1,7 +1,9 @@
 //! Reads an etcd database file without etcd: its meta pages (`head`), its metadata by random access (`tree`), and its
-//! metadata in a single pass over a stream (`streamed`). `reader` reads all entries, and `writer` writes a new database
-//! or replaces a bucket. The crate opens no files and accepts arbitrary bytes. Inconsistent data yields
-//! no result, never a guess. Only a restore drill shows that etcd can open a database.
+//! metadata in a single pass over a stream (`streamed`). `reader` reads all entries, `rows` reads the keys without their
+//! values, and `writer` writes a new database or replaces a bucket.
+//!
+//! The crate opens no files and accepts arbitrary bytes. Inconsistent data yields no result, never a guess.
+//! Only a restore drill shows that etcd can open a database.
 //!
 //! Existing crates map or open a complete local file. bbolt-rs, the only complete Rust port of bbolt (1.3.10, no
 //! release since 2024), needs a local file and locks it. jammdb has its own format, and nut is older than both. Here
@@ -14,6 +16,7 @@ mod checksum;
 mod head;
 mod page;
 mod reader;
+mod rows;
 mod streamed;
 mod tree;
 mod writer;
@@ -25,6 +28,7 @@ pub use head::sample_database;
 pub use head::{HEAD_BYTES, min_file_size};
 pub use page::{MajorMinor, parse_revision};
 pub use reader::Reader;
+pub use rows::{Layout, Row, RowReader};
 pub use streamed::{StreamMetadata, StreamScanner};
 pub use tree::{DatabaseMetadata, cluster_version, consistent_index_offset, entries, members, read_metadata};
 pub use writer::Writer;

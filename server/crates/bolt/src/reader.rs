@@ -16,12 +16,16 @@ pub struct Reader<R> {
     pub(crate) buckets: Vec<(Vec<u8>, Vec<u8>)>,
     /// The number of pages that the current scan may still read, which ends the scan of a tree with a cycle.
     remaining_page_reads: u64,
-    /// Marks the pages that were read. Empty unless free pages are being erased.
-    is_used: Vec<bool>,
+    /// Marks the pages that were read. Empty unless the free pages are needed.
+    pub(crate) is_used: Vec<bool>,
 }
 
-fn corruption_error() -> io::Error {
+pub(crate) fn corruption_error() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "the database is corrupt")
+}
+
+pub(crate) fn format_error() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, "the file is not an etcd database")
 }
 
 impl<R: Read + Seek> Reader<R> {
@@ -30,8 +34,12 @@ impl<R: Read + Seek> Reader<R> {
         file.rewind()?;
         let mut head = Vec::new();
         file.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
-        let fits = |meta: &Meta| meta.page_size >= 512 && meta.page_count.saturating_mul(meta.page_size) <= length;
-        let meta = newest_meta(&head).filter(fits).ok_or_else(corruption_error)?;
+        let meta = newest_meta(&head).filter(|meta| meta.page_size >= 512).ok_or_else(format_error)?;
+        let expected = meta.page_count.saturating_mul(meta.page_size);
+        if length < expected {
+            let message = format!("the database is truncated: the file has {length} of {expected} bytes");
+            return Err(io::Error::new(ErrorKind::InvalidData, message));
+        }
         let (buckets, is_used) = Default::default();
         let mut reader = Self { file, meta, buckets, remaining_page_reads: meta.page_count, is_used };
         let (root, mut buckets) = (reader.page(meta.root)?, Vec::new());
@@ -53,18 +61,37 @@ impl<R: Read + Seek> Reader<R> {
 
     /// Calls `visit` with each key and value in order, until it returns false. A missing bucket counts as empty.
     pub fn scan(&mut self, bucket: &[u8], mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<bool>) -> io::Result<()> {
-        let Some((_, header)) = self.buckets.iter().find(|(name, _)| name == bucket).cloned() else { return Ok(()) };
-        self.remaining_page_reads = self.meta.page_count;
-        let root =
-            match Bucket::from_value(&Value { flags: BUCKET_FLAG, data: &header }).ok_or_else(corruption_error)? {
-                Bucket::Root(id) => self.page(id)?,
-                Bucket::Inline(bytes) => bytes.to_vec(),
-            };
+        let root = self.root_page(bucket)?;
         // etcd has no nested buckets.
         self.walk(Page(&root), 0, &mut |key, flags, value| {
             if flags == 0 { visit(key, value) } else { Err(corruption_error()) }
         })?;
         Ok(())
+    }
+
+    pub(crate) fn bucket(&self, name: &[u8]) -> io::Result<Option<Bucket<'_>>> {
+        let Some((_, data)) = self.buckets.iter().find(|(known, _)| known == name) else { return Ok(None) };
+        Bucket::from_value(&Value { flags: BUCKET_FLAG, data }).map(Some).ok_or_else(corruption_error)
+    }
+
+    /// Empty if the bucket is missing.
+    pub(crate) fn root_page(&mut self, bucket: &[u8]) -> io::Result<Vec<u8>> {
+        self.remaining_page_reads = self.meta.page_count;
+        match self.bucket(bucket)? {
+            Some(Bucket::Root(id)) => self.page(id),
+            Some(Bucket::Inline(bytes)) => Ok(bytes.to_vec()),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Starts `is_used` with the pages of the list of buckets, and of the buckets that `is_selected` accepts.
+    pub(crate) fn mark_used_pages(&mut self, is_selected: impl Fn(&[u8]) -> bool) -> io::Result<()> {
+        let Meta { page_count, root, .. } = self.meta;
+        (self.is_used, self.remaining_page_reads) = (vec![false; page_count as usize], page_count);
+        let root = self.page(root)?;
+        self.walk(Page(&root), 0, &mut |_, _, _| Ok(true))?;
+        let mut selected = self.buckets().into_iter().filter(|bucket| is_selected(bucket));
+        selected.try_for_each(|bucket| self.scan(&bucket, |_, _| Ok(true)))
     }
 
     fn walk(&mut self, page: Page<'_>, depth: usize, visit: &mut Visitor<'_>) -> io::Result<bool> {
@@ -111,13 +138,8 @@ impl<F: Read + Write + Seek> Reader<F> {
     /// Overwrites the pages that no bucket uses, because they still have replaced entries. The database must have no
     /// freelist, as after `Writer::append`.
     pub fn erase_free_pages(mut self) -> io::Result<()> {
-        let Meta { page_size, page_count, root, .. } = self.meta;
-        (self.is_used, self.remaining_page_reads) = (vec![false; page_count as usize], page_count);
-        let root = self.page(root)?;
-        self.walk(Page(&root), 0, &mut |_, _, _| Ok(true))?;
-        for bucket in self.buckets() {
-            self.scan(&bucket, |_, _| Ok(true))?;
-        }
+        let Meta { page_size, page_count, .. } = self.meta;
+        self.mark_used_pages(|_| true)?;
 
         let zeros = vec![0; page_size as usize];
         // The first two are the meta pages.
