@@ -5,6 +5,7 @@ use crate::ids::{ClusterId, SnapshotId};
 use crate::json_u64::JsonU64;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::ops::{AddAssign, Sub};
 
 /// The records of some keys. Bytes include the key, the value and about 50 bytes of metadata for each revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,8 +22,34 @@ pub struct SpaceUsage {
 }
 
 impl SpaceUsage {
+    #[inline]
     pub fn bytes(self) -> u64 {
         self.current_bytes.0 + self.history_bytes.0
+    }
+}
+
+impl AddAssign for SpaceUsage {
+    #[inline]
+    fn add_assign(&mut self, other: Self) {
+        self.current_bytes.0 += other.current_bytes.0;
+        self.history_bytes.0 += other.history_bytes.0;
+        self.keys.0 += other.keys.0;
+        self.revisions.0 += other.revisions.0;
+    }
+}
+
+/// Stops at zero.
+impl Sub for SpaceUsage {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        let less = |field: fn(&Self) -> JsonU64| JsonU64(field(&self).0.saturating_sub(field(&other).0));
+        Self {
+            current_bytes: less(|usage| usage.current_bytes),
+            history_bytes: less(|usage| usage.history_bytes),
+            keys: less(|usage| usage.keys),
+            revisions: less(|usage| usage.revisions),
+        }
     }
 }
 
