@@ -18,6 +18,7 @@ if [[ " ${names[*]} " = *" snapshots "* && ! -x /usr/sbin/nginx ]] && ! have ngi
   (apt_install nginx-light) || say "nginx is not available; using Python's HTTP server as the baseline"
   as_root systemctl disable --now nginx &>/dev/null || true
 fi
+[[ " ${names[*]} " != *" space "* || -x /usr/bin/time ]] || apt_install time
 mkdir -p target/bench
 trap '[[ $("$LAB_SH" owner) != "$OWNER" ]] || lab "$OWNER" down' EXIT
 [[ " ${names[*]} " != *" static-pods "* ]] || end2end/setup/tools.sh static-pods

@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
-import { median, quantile, report } from "../lib/bench.mjs";
+import { hasListedKeys, median, quantile, report } from "../lib/bench.mjs";
 import { longestTask, withPage } from "../lib/browser.mjs";
 import { Api, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
 import { etcdBinaries, benchTools, run, startEtcd } from "../lib/etcd.mjs";
@@ -71,13 +71,6 @@ async function fresh(site, use) {
   } finally {
     await server.stop();
   }
-}
-
-/** The console lists all keys of a new cluster. If it stopped before that ended, it would list them again during each baseline. */
-function hasListedKeys(dataDir) {
-  const query = "SELECT count(*) FROM encrypted_expected_states";
-  const program = "import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchone())";
-  return Number(run("python3", ["-c", program, `${dataDir}/quorate.db`, query])) > 0;
 }
 
 async function adopted(etcd, size, use) {

@@ -5,6 +5,7 @@ import { subscribe } from "node:diagnostics_channel";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { cpus, tmpdir, totalmem } from "node:os";
 import { Api, TOP, addUser, createToken, newPassword, startConsole } from "./console.mjs";
+import { run } from "./etcd.mjs";
 import { MIRROR } from "./lab.mjs";
 
 // A benchmark that is cut short takes what it started along: a console that stayed would spoil the next one's numbers, and go on asking
@@ -20,6 +21,13 @@ export function quantile(samples, share) {
   return sorted[Math.min(sorted.length - 1, Math.ceil(share * sorted.length) - 1)];
 }
 export const median = (samples) => quantile(samples, 0.5);
+
+/** The console lists all keys of a new cluster. If it stopped before that ended, it would list them again during each baseline. */
+export function hasListedKeys(dataDir) {
+  const query = "SELECT count(*) FROM encrypted_expected_states";
+  const program = "import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute(sys.argv[2]).fetchone())";
+  return Number(run("python3", ["-c", program, `${dataDir}/quorate.db`, query])) > 0;
+}
 
 /** A console of its own for a benchmark, with an account, a token, and its data dir removed at the end. */
 export async function withConsole(numbers, use) {

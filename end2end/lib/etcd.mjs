@@ -16,12 +16,12 @@ export function run(program, args) {
 }
 
 /** Where etcd and etcdctl are: unpacked once from the lab's mirror, as the tests do. */
-export function etcdBinaries() {
+export function etcdBinaries(version = VERSION) {
   if (process.env.QUORATE_ETCD_BIN_DIR) return process.env.QUORATE_ETCD_BIN_DIR;
-  const home = `${TARGET}/etcd/${VERSION}`;
+  const home = `${TARGET}/etcd/${version}`;
   if (!existsSync(`${home}/etcdctl`)) {
     const arch = process.arch === "arm64" ? "arm64" : "amd64";
-    const archive = `${process.env.LAB_DIR ?? "/var/lib/quorate-lab"}/cache/mirror/v${VERSION}/etcd-v${VERSION}-linux-${arch}.tar.gz`;
+    const archive = `${process.env.LAB_DIR ?? "/var/lib/quorate-lab"}/cache/mirror/v${version}/etcd-v${version}-linux-${arch}.tar.gz`;
     mkdirSync(home, { recursive: true });
     run("tar", ["--strip-components=1", "--no-same-owner", "-xzf", archive, "-C", home]);
   }

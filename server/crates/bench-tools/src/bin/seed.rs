@@ -1,6 +1,6 @@
-//! Fills a disposable etcd with keys for benchmarks and browser tests. Usage: `seed ENDPOINT COUNT [KEYS BATCH
-//! WRITERS]`, for COUNT puts to KEYS distinct keys. The keys are deterministic: 1000 per folder, 40 bytes each, with
-//! 100-byte values.
+//! Fills a disposable etcd with keys for benchmarks and browser tests. Usage: `seed URL COUNT [KEYS BATCH
+//! WRITERS VALUE_BYTES]`, for COUNT puts to KEYS distinct keys. The keys are deterministic: 1000 per folder, 40 bytes
+//! each, with 100-byte values by default.
 
 use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
 use std::env;
@@ -30,12 +30,15 @@ fn key(number: usize) -> Vec<u8> {
     key
 }
 
-fn value(number: usize) -> Vec<u8> {
+/// A longer value repeats its first `VALUE_BYTES`, so that gigabytes are generated quickly.
+fn value(number: usize, length: usize) -> Vec<u8> {
     let mut value = Vec::with_capacity(VALUE_BYTES + 16);
     while value.len() < VALUE_BYTES {
         value.extend_from_slice(format!("{:016x}", hash_number(number ^ (value.len() << 32))).as_bytes());
     }
     value.truncate(VALUE_BYTES);
+    let mut value = value.repeat(length.div_ceil(VALUE_BYTES));
+    value.truncate(length);
     value
 }
 
@@ -45,6 +48,7 @@ async fn write_batches(
     count: usize,
     distinct_keys: usize,
     batch: usize,
+    value_bytes: usize,
 ) -> Result<(), quorate_etcd::EtcdError> {
     loop {
         let first = next.fetch_add(batch, Ordering::Relaxed);
@@ -53,7 +57,7 @@ async fn write_batches(
         }
         let put = |number: usize| Write::Put {
             key: key(number % distinct_keys),
-            value: value(number),
+            value: value(number, value_bytes),
             lease: PutLease::None,
         };
         let writes = (first..count.min(first + batch)).map(put).collect();
@@ -65,17 +69,18 @@ async fn write_batches(
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = env::args().skip(1);
     let (Some(endpoint), Some(count)) = (arguments.next(), arguments.next()) else {
-        return Err("seed ENDPOINT COUNT [KEYS BATCH WRITERS], such as: seed http://127.0.0.1:2379 1000000".into());
+        return Err("seed URL COUNT [KEYS BATCH WRITERS VALUE_BYTES], such as: seed http://127.0.0.1:2379 1000".into());
     };
     let count: usize = count.parse()?;
     let mut next_argument_or = |default: usize| arguments.next().map_or(Ok(default), |text| text.parse::<usize>());
     let (distinct_keys, batch, concurrency) =
         (next_argument_or(count)?, next_argument_or(BATCH_KEYS)?, next_argument_or(WRITERS)?);
+    let value_bytes = next_argument_or(VALUE_BYTES)?;
     let client = MemberClient::connect(&MemberEndpoint::direct(endpoint))?;
     let (next, started) = (Arc::new(AtomicUsize::new(0)), Instant::now());
     let mut writers = JoinSet::new();
     for _ in 0..concurrency {
-        writers.spawn(write_batches(client.clone(), next.clone(), count, distinct_keys, batch));
+        writers.spawn(write_batches(client.clone(), next.clone(), count, distinct_keys, batch, value_bytes));
     }
     while let Some(result) = writers.join_next().await {
         result??;
