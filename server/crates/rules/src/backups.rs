@@ -8,3 +8,4 @@ pub mod protection;
 pub mod raft_index;
 pub mod restore_history;
 pub mod snapshots;
+pub mod space_results;

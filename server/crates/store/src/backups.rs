@@ -10,5 +10,6 @@ mod future_dates;
 mod restores;
 pub(crate) mod schedules;
 pub(crate) mod snapshots;
+pub(crate) mod space_results;
 mod unattached_logs;
 pub(crate) mod vaults;

@@ -21,6 +21,7 @@ use tokio::task::spawn_blocking;
 const TEMP_FILE_PREFIX: &str = "console-copy-";
 const FIRST_SCHEMA_WITH_BACKUPS_TABLE: i64 = 7;
 const FIRST_SCHEMA_WITH_EXPECTED_STATES: i64 = 55;
+const FIRST_SCHEMA_WITH_SPACE_RESULTS: i64 = 76;
 /// The name of the setting that identifies a database file as a backup. A live database never has this setting.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
 
@@ -142,8 +143,8 @@ fn create_partial_backup(database: &Path) -> Result<PartialBackup> {
     Ok(PartialBackup { path, lock: Some(file) })
 }
 
-/// Deletes sessions and one-time codes from the backup, encrypts the sampled key names, adds the stamp, and checks its
-/// integrity. Returns the schema version.
+/// Deletes sessions, one-time codes and analyses from the backup, encrypts the sampled key names, adds the stamp, and
+/// checks its integrity. Returns the schema version.
 async fn sanitize_and_verify(store: &Store, path: &Path, stamp: &BackupStamp) -> Result<i64> {
     const ACTION: &str = "verifying the backup";
     let to_error = |error| StoreError::driver(ACTION, error);
@@ -162,6 +163,10 @@ async fn sanitize_and_verify(store: &Store, path: &Path, stamp: &BackupStamp) ->
         }
         if schema >= FIRST_SCHEMA_WITH_EXPECTED_STATES {
             store.encrypt_expected_states(&backup).await?;
+        }
+        if schema >= FIRST_SCHEMA_WITH_SPACE_RESULTS {
+            // They can be calculated again, and as ciphertext they would be most of the compressed backup.
+            sqlx::query("DELETE FROM space_results").execute(&backup).await.map_err(to_error)?;
         }
         let insert = "INSERT INTO settings (name, value) VALUES (?, ?)
              ON CONFLICT (name) DO UPDATE SET value = excluded.value";

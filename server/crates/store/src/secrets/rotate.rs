@@ -8,7 +8,7 @@
 //! If an unknown table has a `sealed` column, the rotation fails before it changes anything.
 
 use crate::auth::second_factors;
-use crate::backups::folders;
+use crate::backups::{folders, space_results};
 use crate::clusters::{expected, known_good};
 use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
@@ -147,7 +147,7 @@ macro_rules! table {
     };
 }
 
-const ENCRYPTED_TABLES: [EncryptedTable; 12] = [
+const ENCRYPTED_TABLES: [EncryptedTable; 13] = [
     table!("encrypted_expected_states", "cluster", |row| Ok((row.cell("cluster")?, expected::PURPOSE.into()))),
     table!("proven_files", "cluster", |row| Ok((row.cell("cluster")?, known_good::PURPOSE.into()))),
     table!("operation_plans", "operation", |row| Ok((row.cell("operation")?, private_plans::PURPOSE.into()))),
@@ -163,6 +163,9 @@ const ENCRYPTED_TABLES: [EncryptedTable; 12] = [
         Ok((pki::row_id(&row.cell::<String>("cluster")?, &row.cell::<String>("name")?), pki::PURPOSE.into()))
     }),
     table!("snapshot_folders", "snapshot", |row| Ok((row.cell("snapshot")?, folders::PURPOSE.into()))),
+    table!("space_results", "coalesce(snapshot, cluster) AS subject", |row| {
+        Ok((row.cell("subject")?, space_results::PURPOSE.into()))
+    }),
     table!("master_key_check", "id", |_| Ok((KEY_CHECK_CONTEXT.row.into(), KEY_CHECK_CONTEXT.purpose.into()))),
 ];
 
