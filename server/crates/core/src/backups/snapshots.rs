@@ -1,6 +1,7 @@
 //! Lists, protects and deletes snapshots. A snapshot is good only when all its files are in backup storage. It is not
 //! deleted while it is being read or an operation needs it.
 
+mod analysis;
 mod bucket_rules;
 mod budget;
 mod bundle;
@@ -22,6 +23,7 @@ mod revision_samples;
 mod safety;
 mod schedules;
 mod space;
+mod space_results;
 mod startup_cleanup;
 mod storage_marker;
 mod stream;
@@ -64,6 +66,7 @@ pub(crate) struct SnapshotTracker {
     /// The cancellation tokens of snapshots and uploads in progress.
     running: Mutex<BTreeMap<SnapshotId, CancellationToken>>,
     readers: readers::SnapshotLocks,
+    analyses: analysis::Analyses,
     storage_checks: Mutex<BTreeMap<VaultId, catalog::SharedCheckTimes>>,
     /// Whether a cluster had the keys of a snapshot with its etcd cluster ID; `None` if etcd could not tell.
     key_comparisons: Mutex<BTreeMap<(ClusterId, SnapshotId), Option<bool>>>,

@@ -151,6 +151,7 @@ impl Backups {
         self.fetch_snapshot(&snapshot.id, &scratch_dir.database()).await?;
         on_stage(TempEtcdStage::Restoring);
         self.record_snapshot_auth(&snapshot.id, scratch_dir.database()).await;
+        self.analyze_local_copy(snapshot, &scratch_dir.database()).await;
         let has_etcd_checksum = snapshot.etcd_checksum_valid == Some(true);
         Ok(TempEtcd::restore(scratch_dir, &binaries, has_etcd_checksum).await?)
     }

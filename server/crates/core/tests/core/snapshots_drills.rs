@@ -220,6 +220,10 @@ async fn failed_content_verification_is_retried() {
         (Some(row.at), ""),
         "a failed verification attempt does not fail the snapshot"
     );
+    until_some(SETTLE_TIMEOUT, "the snapshot is analyzed without etcd", async || {
+        fixture.store.has_analysis(&row.id).await.unwrap().then_some(())
+    })
+    .await;
     fixture.console.stop().await;
     let _ = fs::remove_dir_all(&binaries_dir);
     fs::rename(&hidden_dir, &binaries_dir).unwrap();

@@ -237,7 +237,7 @@ impl Backups {
     }
 
     /// Creates a file without a name, so that its space is freed when it is closed.
-    pub(super) fn scratch_file(&self) -> Result<File, CoreError> {
+    pub(crate) fn scratch_file(&self) -> Result<File, CoreError> {
         let path = self.scratch_path();
         let file = File::create_new(&path).map_err(scratch_error)?;
         fs::remove_file(&path).map_err(scratch_error)?;

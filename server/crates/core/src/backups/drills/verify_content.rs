@@ -90,6 +90,10 @@ impl Backups {
         self.record_content(&snapshot, result.as_ref().map(|result| &result.content_at)).await?;
         // Apply retention again, because it keeps an older snapshot until this snapshot is verified.
         self.apply_schedule_retention(&snapshot).await;
+        if result.is_err() {
+            // The check may have failed before it fetched the snapshot. An analysis needs no etcd, and half the space.
+            self.analyze_unattended(id).await;
+        }
         Ok(())
     }
 

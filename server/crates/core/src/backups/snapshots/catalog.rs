@@ -206,6 +206,9 @@ impl Backups {
             }
             tx.commit().await?;
         }
+        if added > 0 {
+            self.analyze_discovered(&found);
+        }
         Ok(added)
     }
 

@@ -210,7 +210,7 @@ impl Backups {
         Ok(SnapshotBundle { manifest, members, problem })
     }
 
-    async fn open_good_snapshot(&self, id: &SnapshotId) -> Result<(Snapshot, Storage), CoreError> {
+    pub(super) async fn open_good_snapshot(&self, id: &SnapshotId) -> Result<(Snapshot, Storage), CoreError> {
         let snapshot = self.snapshot_row(id).await?;
         if !snapshot.is_good() {
             let problem = Problem::new(ProblemKind::Conflict, format!("{} is incomplete or has failed", snapshot.name));

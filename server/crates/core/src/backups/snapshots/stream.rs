@@ -3,13 +3,16 @@
 
 use crate::backups::Backups;
 use crate::live::{EndpointResolver, MemberAddress};
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
 use quorate_backup_storage::{ContentKind, FileSummary, Vault as Storage, Writer};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::clusters::{ClusterRecord, MemberView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::problem::with_subject;
-use quorate_etcd::{MemberClient, SnapshotChunk, SnapshotStream};
+use quorate_etcd::{EtcdError, MemberClient, SnapshotChunk, SnapshotStream};
 use quorate_operations::CallError;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,8 +27,8 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct SnapshotSource {
     stream: SnapshotStream,
     first: SnapshotChunk,
-    member: String,
-    etcd_cluster: String,
+    pub(super) member: String,
+    pub(super) etcd_cluster: String,
     version: Option<Version>,
     has_v2_keys: bool,
 }
@@ -33,6 +36,14 @@ pub(super) struct SnapshotSource {
 impl SnapshotSource {
     pub(super) fn bytes(&self) -> u64 {
         self.first.remaining.saturating_add(self.first.bytes.len() as u64)
+    }
+
+    pub(super) fn into_chunks(self) -> BoxStream<'static, Result<Bytes, EtcdError>> {
+        let rest = stream::try_unfold(self.stream, |mut source| async move {
+            let chunk = source.next(CHUNK_TIMEOUT).await?;
+            Ok::<_, EtcdError>(chunk.map(|chunk| (chunk.bytes, source)))
+        });
+        stream::iter([Ok(self.first.bytes)]).chain(rest).boxed()
     }
 
     pub(super) fn copy_metadata_to(&self, snapshot: &mut Snapshot) {
@@ -76,7 +87,7 @@ impl Backups {
 
     /// Opens a snapshot stream on a dedicated connection, so that the transfer does not delay other requests to the
     /// member.
-    async fn open_member_stream(
+    pub(super) async fn open_member_stream(
         &self,
         record: &ClusterRecord,
         member: &MemberView,

@@ -54,6 +54,7 @@ impl Backups {
             }
         }
         tx.set_backups_superseded(&record.id, self.now()).await?;
+        tx.delete_cluster_analysis(&record.id).await?;
         if data.is_recovery {
             tx.set_recovered(&record.id, self.now()).await?;
         }

@@ -18,7 +18,7 @@ use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::OperationKind;
-use quorate_domain::{ClusterId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId};
+use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{StoreError, VaultRow};
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const MAX_MEMBERS_TRIED: usize = 3;
+pub(super) const MAX_MEMBERS_TRIED: usize = 3;
 
 #[derive(Clone)]
 pub(super) struct SnapshotRequest {
@@ -185,19 +185,22 @@ impl Backups {
         Ok((snapshot, tokio::spawn(async move { service.run_snapshot_job(job, cancel).await })))
     }
 
-    async fn ensure_no_restore_running(&self, request: &SnapshotRequest) -> Result<(), SnapshotStartError> {
+    /// The unfinished restore or quorum recovery of a cluster.
+    pub(super) async fn operation_blocking_snapshots(&self, id: &ClusterId) -> Result<Option<OperationId>, StoreError> {
         let mut tx = self.store.begin().await?;
-        let unfinished = tx.unfinished_operation_on(&request.cluster).await?;
+        let unfinished = tx.unfinished_operation_on(id).await?;
         tx.rollback().await?;
         let is_blocking_kind =
             |kind: &str| OperationKind::parse(kind).is_some_and(|kind| kind.properties().blocks_snapshots);
-        let Some(operation) = unfinished.filter(|row| is_blocking_kind(&row.kind)) else {
-            return Ok(());
-        };
+        Ok(unfinished.filter(|row| is_blocking_kind(&row.kind)).map(|row| row.id))
+    }
+
+    async fn ensure_no_restore_running(&self, request: &SnapshotRequest) -> Result<(), SnapshotStartError> {
+        let Some(operation) = self.operation_blocking_snapshots(&request.cluster).await? else { return Ok(()) };
         match &request.origin {
-            SnapshotOrigin::Operation { operation: operation_id } if *operation_id == operation.id => Ok(()),
+            SnapshotOrigin::Operation { operation: operation_id } if *operation_id == operation => Ok(()),
             _ => Err(SnapshotStartError::Busy(
-                Problem::new(ProblemKind::Conflict, format!("Operation {} is restoring the cluster", operation.id))
+                Problem::new(ProblemKind::Conflict, format!("Operation {operation} is restoring the cluster"))
                     .with_detail(
                         "Snapshots resume when the operation finishes. It takes its own snapshot before making \
                      changes.",
