@@ -28,6 +28,7 @@ mod releases;
 mod security;
 mod serving;
 mod snapshots;
+mod space;
 mod tokens;
 mod users;
 mod vaults;

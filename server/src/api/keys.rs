@@ -7,6 +7,7 @@ pub mod files;
 pub mod leases;
 pub mod rules;
 pub mod search;
+pub mod space;
 pub mod values;
 
 use crate::api::caller::{Body, Caller, Id, Params};

@@ -7,18 +7,12 @@ use quorate_app::rpc::maintenance::Calls;
 use quorate_core::act;
 use quorate_domain::clusters::consistency::ConsistencyReport;
 use quorate_domain::edits::EditVersion;
-use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 use quorate_domain::unattended::AutoReclaim;
 use quorate_domain::{ClusterId, Problem, Scope};
 
 #[async_trait]
 impl Calls for RequestContext {
-    async fn get_key_usage(&self, id: ClusterId) -> Result<KeyUsage, Problem> {
-        let permit = self.authorize_in::<act::ViewKeys>(Scope::Cluster(id)).await?;
-        Ok(self.console.keys.key_usage(&permit).await?)
-    }
-
     async fn consistency_check(&self, id: ClusterId) -> Result<ConsistencyReport, Problem> {
         let permit = self.authorize_in::<act::RunGuarded>(Scope::Cluster(id)).await?;
         Ok(self.console.operations.consistency_check(&permit).await?)

@@ -129,7 +129,8 @@ async fn assert_no_leak(is_soak: bool) {
 
     // The name is still there for an admin, so its absence above means something.
     let with_name = "list_audit_events export_audit_events list_cluster_patroni_scopes get_report list_findings \
-        list_alerts list_silences metrics get_operation get_approval list_queues list_key_files list_key_undos make_plan";
+        list_alerts list_silences metrics get_operation get_approval list_queues list_key_files list_key_undos make_plan \
+        get_cluster_space";
     let unrestricted = scenario.read_api(&scenario.admin, &ids, |id| with_name.split(' ').any(|name| name == id)).await;
     assert!(unrestricted["get_operation"].contains("Patroni cluster payroll-old"));
     let without_name = Vec::from_iter(with_name.split(' ').filter(|route| !unrestricted[*route].contains(HIDDEN)));
@@ -306,6 +307,8 @@ impl Scenario {
         self.run("copy_keys", json!({"from": cluster, "prefix": "/payroll/a", "to_prefix": "/app/c", "mode": "skip"}))
             .await;
         let snapshot = self.take_snapshot().await;
+        self.call("analyze_cluster_space", "", json!({"prefix": "/payroll/"})).await;
+        self.call("analyze_snapshot_space", &snapshot, json!({"prefix": "/payroll/"})).await;
         let opened = self.call("open_snapshot", &snapshot, Value::Null).await["id"].expect_str().to_owned();
         self.wait_for(&format!("/opened-snapshots/{opened}"), "phase", "open").await;
         let take = json!({"cluster": cluster, "prefix": "/payroll/moved"});
@@ -523,6 +526,9 @@ impl Scenario {
                     Some(found) => json!(found[number % found.len()]),
                     None if name == "limit" => json!(100),
                     None if kind.ends_with("KeyQuery") => json!({"limit": 1000}),
+                    None if kind.ends_with("SpaceRequest") => {
+                        json!({"cluster": self.cluster, "query": {"by": "most_history"}})
+                    }
                     None => samples.of_type(kind),
                 };
                 let body = endpoint.arguments.iter().map(|(name, kind)| (*name, argument(name, kind))).collect();
@@ -552,6 +558,7 @@ fn query_for(route: &Route) -> Vec<(&str, &str)> {
         parameters.filter(|parameter| parameter["in"] == "query").map(|parameter| parameter["name"].expect_str());
     let value = |name| match (route.id.as_str(), name) {
         (_, "key") => Some(OWN_KEY),
+        ("get_cluster_space", "by") => Some("largest_keys"),
         (_, "reveal") => Some("true"),
         (_, "from_revision" | "to_revision") | ("get_key_diff", "from") => Some("2"),
         (_, "cron") => Some("0 0 * * *"),

@@ -37,6 +37,7 @@ impl Samples {
             "HostSettings" => json!({"name": "", "target": "", "elevation": "root"}),
             "NewVault" => json!({"name": "", "place": {"kind": "local", "directory": "nowhere"}}),
             "ExtractKeysRequest" => json!({"cluster": "c-none"}),
+            "SpaceRequest" => json!({"cluster": "c-none", "query": {}}),
             "KeyQuery" => json!({"limit": 1}),
             "HistoryQuery" => json!({"key": "a", "limit": 1}),
             "ValueQuery" => json!({"key": "a"}),

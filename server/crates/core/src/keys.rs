@@ -24,6 +24,7 @@ mod recorded;
 mod revision_history;
 mod rules;
 mod settings;
+mod space;
 mod stored_files;
 mod undo;
 mod usage;

@@ -69,6 +69,19 @@ impl VisibleKeys {
         matches!(&self.ranges[..], [(from, None)] if from.is_empty())
     }
 
+    /// Prefixes under which every key is visible. The parts of a range that form no prefix are left out.
+    pub fn prefixes(&self) -> Vec<Key> {
+        let mut prefixes = Vec::new();
+        for (from, end) in &self.ranges {
+            // Adjacent prefixes were merged into one range.
+            let adjacent = std::iter::successors(Some(Key(from.clone())), Key::prefix_end);
+            prefixes.extend(adjacent.take_while(|prefix| {
+                end.as_ref().is_none_or(|end| prefix.prefix_end().is_some_and(|own| own.0 <= *end))
+            }));
+        }
+        prefixes
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         let after = self.ranges.partition_point(|(from, _)| from.as_slice() <= key);
         after.checked_sub(1).is_some_and(|index| self.ranges[index].1.as_ref().is_none_or(|end| key < end.as_slice()))
@@ -137,6 +150,13 @@ mod tests {
         assert!(
             visible.contains(b"c") && visible.contains(b"x") && !visible.contains(b"d") && !visible.contains(b"x1")
         );
+    }
+
+    #[test]
+    fn prefixes_cover_no_hidden_key() {
+        let prefixes = ["/a", "/b", "/x/"].map(Key::raw);
+        assert_eq!(VisibleKeys::from_prefixes(prefixes.clone()).prefixes(), prefixes);
+        assert!(VisibleKeys::from_ranges([(b"/a".to_vec(), RangeEnd::Single)]).prefixes().is_empty());
     }
 
     proptest! {

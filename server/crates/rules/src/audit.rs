@@ -60,7 +60,7 @@ impl Content {
                  member_certificate.delete member_certificate.upload
                  cluster.accept_changes cluster.auto_reclaim cluster.auto_renew cluster.connection cluster.default_vault
                  cluster.finding_settings cluster.forget cluster.labels cluster.managed_by cluster.member_host
-                 cluster.rename cluster.take_over_snapshots
+                 cluster.analyze cluster.rename cluster.take_over_snapshots
                  continuous_backup.disable continuous_backup.discard continuous_backup.enable continuous_backup.move
                  defrag_schedule.delete defrag_schedule.set drill.cancel log.delete log.detach maintenance.begin maintenance.end
                  operation.cancel operation.hand_over operation.plan operation.proceed operation.retry operation.skip
@@ -68,7 +68,7 @@ impl Content {
                  schedule.create schedule.delete schedule.edit
                  snapshot.build snapshot.bundle snapshot.cancel snapshot.check snapshot.delete snapshot.detach
                  snapshot.download snapshot.download_start snapshot.drill snapshot.encrypt snapshot.open snapshot.protect
-                 snapshot.take snapshot.take_up snapshot.unprotect snapshot.upload
+                 snapshot.analyze snapshot.take snapshot.take_up snapshot.unprotect snapshot.upload
                  two_person_rule.off two_person_rule.on two_person_rule.override"
             }
             Self::Key => {

@@ -42,6 +42,7 @@ mod snapshots_in_s3;
 mod snapshots_interrupted;
 mod snapshots_verification;
 mod soak_keys;
+mod space;
 mod support;
 mod two_person_rule;
 mod two_years;
