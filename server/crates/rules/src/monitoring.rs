@@ -1,5 +1,6 @@
 //! Diagnosis, findings, alerts and readiness lists.
 
+pub mod analysis;
 pub mod baseline;
 pub mod changes;
 pub mod diagnosis;
