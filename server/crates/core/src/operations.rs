@@ -1,6 +1,7 @@
 //! Operations: planning, starting, user actions and approvals. Planning changes nothing, and each user action commits
 //! with its audit record.
 
+mod analysis;
 pub mod approvals;
 mod authorize;
 mod auto_reclaim;

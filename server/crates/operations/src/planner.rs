@@ -245,6 +245,11 @@ pub trait SnapshotStore: Send + Sync {
         Some(SnapshotAuth::default())
     }
 
+    /// The time of a recent analysis, and the size that it predicts after a compaction and a defragmentation.
+    async fn reclaimed_size(&self, _cluster: &ClusterId) -> Option<(Timestamp, u64)> {
+        None
+    }
+
     /// The snapshot of the previous data that the restore with this token took.
     async fn safety_snapshot(&self, _cluster: &ClusterId, _token: &str) -> Result<Option<Snapshot>, StoreError> {
         Ok(None)

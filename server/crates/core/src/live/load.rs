@@ -15,7 +15,6 @@ pub(crate) struct Load {
     pub streams: f64,
     /// The growth in the number of leases since etcd started.
     pub leases: f64,
-    pub keys: f64,
     pub database_bytes: f64,
     /// The bytes of the keep-alive messages from all peers.
     pub link_heartbeats: f64,
@@ -89,7 +88,6 @@ impl Load {
             "etcd_debugging_mvcc_watcher_total" => &mut self.watchers,
             "etcd_debugging_mvcc_slow_watcher_total" => &mut self.slow_watchers,
             "etcd_debugging_mvcc_events_total" => &mut self.events,
-            "etcd_debugging_mvcc_keys_total" => &mut self.keys,
             "etcd_debugging_mvcc_total_put_size_in_bytes" => &mut self.written_bytes,
             "etcd_debugging_lease_granted_total" => &mut self.leases,
             "etcd_mvcc_put_total" | "etcd_mvcc_delete_total" => &mut self.writes,

@@ -56,7 +56,7 @@ struct Entry {
     viewed_at: Option<Instant>,
     sampled_at: watch::Sender<Option<Instant>>,
     writes_at: Option<Instant>,
-    scan: space::ScanState,
+    analysis: space::AnalysisState,
     /// A paused operation that changes no member, and therefore explains no activity.
     idle_operation: Option<OperationId>,
 }
@@ -158,7 +158,7 @@ impl Monitoring {
             return entry.schedule.hasten();
         }
 
-        self.scan_if_due(entry, view);
+        self.analyze_if_due(entry, view);
         let mut signals = signals(observed);
         signals.extend(entry.schedule.growth_signal(view));
         if has_capacity && !entry.is_sampling() && entry.schedule.take_turn(&signals) {

@@ -15,19 +15,17 @@ use quorate_domain::operations::plan::Verdict;
 use quorate_domain::operations::{OperationParams, OperationSummary};
 use quorate_domain::unattended::AutoReclaim;
 use quorate_domain::{ClusterId, Problem};
-use quorate_keys::{RangeReader, VisibleKeys};
 use quorate_operations::Plan;
 use quorate_operations::kinds::reclaim_space;
 use quorate_rules::monitoring::findings::{blocked_reclaim_finding, reclaim_attempt_finding};
 use quorate_rules::unattended::Work;
 use quorate_rules::unattended::space::{
-    ATTEMPT_INTERVAL_MILLIS, BYTES_PER_KEY, Compaction, Decision, Obstacle, Proposal, Situation, decide, has_alarm,
-    is_recent, live_keys_fill_quota,
+    ATTEMPT_INTERVAL_MILLIS, Compaction, Decision, Obstacle, Proposal, Situation, decide, has_alarm, is_recent,
 };
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// A check reads only the latest polls, unless a cluster has the alarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,8 +33,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const PLAN_INTERVAL: Duration = Duration::from_secs(60);
 const LOG_WAIT: Duration = Duration::from_secs(15);
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(250);
-const SCAN_TIMEOUT: Duration = Duration::from_secs(120);
-const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type Alarms = Mutex<HashMap<ClusterId, AlarmState>>;
 
@@ -128,8 +124,8 @@ impl Operations {
                 Some((at, proposal)) if at.elapsed() < PLAN_INTERVAL => {
                     self.decide_reclaim(id, Some(&proposal)).await?
                 }
-                earlier => {
-                    let attempt = self.attempt_reclaim(id, earlier.map(|(_, proposal)| proposal)).await;
+                _ => {
+                    let attempt = self.attempt_reclaim(id).await;
                     let proposal = attempt.unwrap_or_else(|error| Some(Proposal::Failed(Problem::from(error).title)));
                     refused = proposal.map(|proposal| (Instant::now(), proposal));
                     self.decide_reclaim(id, refused.as_ref().map(|(_, proposal)| proposal)).await?
@@ -162,10 +158,10 @@ impl Operations {
     }
 
     /// Plans, measures and starts the operation. Returns the proposal if nothing was started.
-    async fn attempt_reclaim(&self, id: &ClusterId, earlier: Option<Proposal>) -> Result<Option<Proposal>, CoreError> {
+    async fn attempt_reclaim(&self, id: &ClusterId) -> Result<Option<Proposal>, CoreError> {
         let engine = self.engine()?;
         let mut plan = engine.plan(OperationParams::ReclaimSpace(ReclaimSpaceParams { cluster: id.clone() })).await?;
-        let proposal = self.propose_reclaim(id, &mut plan, earlier).await?;
+        let proposal = self.propose_reclaim(id, &mut plan).await?;
 
         // Planning and measuring take time, in which a member can fail or a person can disarm the alarm.
         engine.planner().clusters.refresh_status(id).await;
@@ -176,12 +172,7 @@ impl Operations {
         Ok(None)
     }
 
-    async fn propose_reclaim(
-        &self,
-        id: &ClusterId,
-        plan: &mut Plan,
-        earlier: Option<Proposal>,
-    ) -> Result<Proposal, CoreError> {
+    async fn propose_reclaim(&self, id: &ClusterId, plan: &mut Plan) -> Result<Proposal, CoreError> {
         if let Some(check) = plan.checks.iter().find(|check| check.verdict == Verdict::Fail) {
             return Ok(Proposal::Failed(format!("A check failed: {}. {}", check.message, check.advice)));
         }
@@ -194,31 +185,14 @@ impl Operations {
         let Some(quota) = reclaim_space::quota_if_compacting(plan) else { return Ok(Proposal::Defragment) };
 
         reclaim_space::back_up_before_compaction(plan, leader, JsonU64(revision));
-        let live_bytes = match earlier {
-            Some(Proposal::Compact(known)) if (known.revision, known.quota) == (revision, quota) => known.live_bytes,
-            _ => timeout(SCAN_TIMEOUT, self.live_bytes(id, quota))
-                .await
-                .map_err(|_| CoreError::conflict("Cannot measure the current keys within two minutes"))??,
+        let reclaimed_bytes = match self.current_analysis(id).await {
+            Ok((_, analysis)) => analysis.database.reclaimed_bytes.0,
+            Err(error) => {
+                return Ok(Proposal::Failed(format!("Cannot analyze the database: {}", Problem::from(error).title)));
+            }
         };
         let recorded_revision = self.wait_for_backup_log(id, revision).await?;
-        Ok(Proposal::Compact(Compaction { revision, recorded_revision, live_bytes, quota }))
-    }
-
-    /// Reads no history, and stops as soon as the keys are known to fill the quota.
-    async fn live_bytes(&self, id: &ClusterId, quota: u64) -> Result<u64, CoreError> {
-        let client = self.keys.key_client(id).await?.member().clone();
-        let (mut reader, mut bytes) = (RangeReader::new(VisibleKeys::all().ranges_under(b""), None, false), 0);
-        while !reader.is_done() && !live_keys_fill_quota(bytes, quota) {
-            let page = reader.fetch_page(&client, PAGE_TIMEOUT).await;
-            let page =
-                page.map_err(|error| CoreError::conflict(format!("Cannot measure the current keys: {error}")))?;
-            reader.advance(&page);
-            // Auto-compaction continues during the alarm.
-            reader.switch_to_latest();
-            bytes +=
-                page.pairs.iter().map(|pair| (pair.key.len() + pair.value.len()) as u64 + BYTES_PER_KEY).sum::<u64>();
-        }
-        Ok(bytes)
+        Ok(Proposal::Compact(Compaction { revision, recorded_revision, reclaimed_bytes, quota }))
     }
 
     /// Waits briefly for the log to reach `revision`, and returns its last revision; `None` without continuous backup.

@@ -370,6 +370,11 @@ impl SnapshotStore for ConsoleInventory {
         self.0.backups.snapshot_auth(snapshot).await
     }
 
+    async fn reclaimed_size(&self, cluster: &ClusterId) -> Option<(Timestamp, u64)> {
+        let (at, analysis) = self.0.newest_analysis(cluster).await?;
+        Some((at, analysis.database.reclaimed_bytes.0))
+    }
+
     async fn safety_snapshot(&self, cluster: &ClusterId, token: &str) -> Result<Option<Snapshot>, StoreError> {
         self.0.store.safety_snapshot(cluster, token).await
     }

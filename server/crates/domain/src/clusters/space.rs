@@ -92,10 +92,11 @@ pub fn nospace_disarm_threshold(quota: u64) -> u64 {
     quota / 10 * 9
 }
 
-/// Whether defragmentation alone frees a quarter of the quota. Without an alarm, it must also free a quarter of the file.
-pub fn is_defragmentation_enough(size: u64, in_use: u64, quota: u64, has_alarm: bool) -> bool {
+/// Whether shrinking a database from `size` to `remaining` frees a quarter of the quota. Without an alarm, it must also
+/// free a quarter of the file. A prediction that is 15% too low then still ends below [`nospace_disarm_threshold`].
+pub fn frees_enough(size: u64, remaining: u64, quota: u64, has_alarm: bool) -> bool {
     let limit = if has_alarm { quota } else { quota.min(size) };
-    in_use < limit / 4 * 3
+    remaining < limit / 4 * 3
 }
 
 /// Whether a new member's database is near its quota only because the member has replayed writes that the others have
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_is_kept_if_defragmentation_frees_enough() {
+    fn a_quarter_of_the_quota_must_be_free_afterwards() {
         for (size, in_use, has_alarm, is_enough) in [
             (1000, 749, true, true),
             (1000, 750, true, false),
@@ -118,7 +119,7 @@ mod tests {
             (400, 300, false, false),
             (2000, 750, false, false),
         ] {
-            assert_eq!(is_defragmentation_enough(size, in_use, 1000, has_alarm), is_enough, "{size} {in_use}");
+            assert_eq!(frees_enough(size, in_use, 1000, has_alarm), is_enough, "{size} {in_use}");
         }
     }
 

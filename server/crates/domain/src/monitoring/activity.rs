@@ -5,7 +5,9 @@ mod tables;
 
 pub use tables::{ActivityTable, Figure};
 
+use crate::clusters::space::frees_enough;
 use crate::keys::Key;
+use crate::keys::space::{SpacePart, SpaceQuery};
 use crate::{MemberId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -264,36 +266,53 @@ impl ProcessActivity {
     }
 }
 
-/// The content of a database that is near its quota.
+/// The content of a database that is near its quota. Support bundles store it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SpaceUse {
+    pub measured_at: Timestamp,
     pub database_bytes: u64,
-    /// An estimate of the space that the current keys need.
-    pub live_bytes: u64,
-    /// The largest prefix, and its size.
-    pub largest: Option<(Key, u64)>,
-    /// The prefix with the most writes, and their number.
-    pub most_written: Option<(Key, u64)>,
+    /// The predicted size after a compaction and a defragmentation.
+    #[serde(alias = "live_bytes")]
+    pub reclaimed_bytes: u64,
+    pub most_current: Option<SpaceHolder>,
+    pub most_history: Option<SpaceHolder>,
+    /// With the time of the older analysis.
+    pub most_growth: Option<(SpaceHolder, Timestamp)>,
     /// Whether a Kubernetes API server compacts the history.
     pub is_compacted_by_client: bool,
-    /// The quota at the time of the scan.
-    #[serde(default)]
+    /// The quota at the time of the analysis.
     pub quota: u64,
     /// Whether history had filled the same quota before, and the space was reclaimed in between.
-    #[serde(default)]
     pub has_refilled: bool,
+    /// Whether the database has been far from its quota since the analysis.
+    pub is_past: bool,
+}
+
+/// The part of a database that leads by one measure.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SpaceHolder {
+    pub part: SpacePart,
+    pub prefix: Key,
+    pub bytes: u64,
+    /// The table of the Space page that shows it.
+    pub query: SpaceQuery,
 }
 
 impl SpaceUse {
-    /// Relates this scan to the `previous` one. `was_reclaimed` says whether the database was small in between.
-    pub fn following(self, previous: Option<&Self>, was_reclaimed: bool) -> Self {
-        let previous = previous.filter(|previous| previous.quota == self.quota && !previous.is_mostly_live());
-        Self { has_refilled: previous.is_some_and(|previous| was_reclaimed || previous.has_refilled), ..self }
+    /// Relates this analysis to the `previous` one.
+    pub fn following(self, previous: Option<&Self>) -> Self {
+        let previous = previous.filter(|previous| previous.quota == self.quota && previous.is_reclaimable(false));
+        Self { has_refilled: previous.is_some_and(|previous| previous.is_past || previous.has_refilled), ..self }
     }
 
-    pub fn is_mostly_live(&self) -> bool {
-        // A database of only live keys can be half padding.
-        self.live_bytes * 5 >= self.database_bytes * 2
+    pub fn is_reclaimable(&self, has_alarm: bool) -> bool {
+        frees_enough(self.database_bytes, self.reclaimed_bytes, self.quota, has_alarm)
+    }
+
+    pub fn holders_mut(&mut self) -> impl Iterator<Item = &mut SpaceHolder> {
+        let grown = self.most_growth.iter_mut().map(|(holder, _)| holder);
+        self.most_current.iter_mut().chain(&mut self.most_history).chain(grown)
     }
 }
 

@@ -21,6 +21,7 @@ pub use table::{FindingCode, UNAVAILABLE};
 use crate::clusters::{ClusterView, MemberView};
 use crate::ids::SilenceId;
 use crate::keys::Key;
+use crate::keys::space::SpaceQuery;
 use crate::monitoring::diagnosis::{CauseKind, HostCommand};
 use crate::operations::{OperationKind, OperationParams, OperationState, OperationSummary};
 use crate::{ClusterId, Severity, Timestamp};
@@ -67,12 +68,21 @@ pub struct Finding {
     /// The keys and prefixes that `evidence` names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<Key>,
+    /// The query of the cluster's space report that shows what fills the database. Omitted if that is unknown, or if a
+    /// name is hidden.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<Box<SpaceQuery>>,
 }
 
 impl FindingCode {
     /// Whether each finding is one loss of data, with its number as the subject.
     pub fn is_data_loss(self) -> bool {
         matches!(self, Self::DataLost | Self::KeysDeleted)
+    }
+
+    /// Whether the Space page has the details.
+    pub fn is_about_quota(self) -> bool {
+        matches!(self, Self::NoSpace | Self::QuotaUsage)
     }
 }
 
@@ -94,6 +104,7 @@ impl Finding {
             commands: Vec::new(),
             cause: None,
             keys: Vec::new(),
+            space: None,
         }
     }
 

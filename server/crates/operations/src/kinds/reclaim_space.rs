@@ -10,10 +10,11 @@ use crate::shared::membership::{self, PlanningContext};
 use crate::shared::space::{self, FreeDiskSpace};
 use futures::future::join_all;
 use quorate_domain::clusters::NOSPACE;
-use quorate_domain::clusters::space::{ReclaimSpaceParams, is_defragmentation_enough};
+use quorate_domain::clusters::space::{ReclaimSpaceParams, frees_enough};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::Verdict;
+use quorate_domain::plural::format_bytes;
 
 const KIND: OperationKind = OperationKind::ReclaimSpace;
 
@@ -24,6 +25,9 @@ pub(super) async fn plan(planner: &Planner, params: ReclaimSpaceParams) -> Resul
     if quota_if_compacting(&plan).is_some() {
         let leader = space::leader_client(planner, &context).await;
         plan.checks.extend(space::kubernetes_check(planner, &context, leader.as_ref()).await);
+        plan.notes.extend(planner.snapshots.reclaimed_size(&params.cluster).await.map(|(at, bytes)| {
+            format!("The analysis of {} predicts a size of about {} afterwards.", at.to_utc_text(), format_bytes(bytes))
+        }));
     }
     Ok(plan)
 }
@@ -50,7 +54,7 @@ fn needs_compaction(context: &PlanningContext, disks: &FreeDiskSpace, quota: u64
         let needed = space::space_for_database_copy(status.db_size_in_use.0);
         matches!(disks.get(&id), Some(Ok(free)) if *free < needed)
     });
-    lacks_disk || !is_defragmentation_enough(size, in_use, quota, space::has_alarm(context, NOSPACE))
+    lacks_disk || !frees_enough(size, in_use, quota, space::has_alarm(context, NOSPACE))
 }
 
 fn build_plan(

@@ -18,6 +18,7 @@ mod losses;
 mod model;
 mod patroni;
 mod protections;
+mod quota;
 mod readiness;
 mod renewal;
 mod replay;

@@ -1,7 +1,7 @@
 //! Decides whether the console reclaims the space of a cluster with a NOSPACE alarm by itself.
 
 use super::Delay;
-use quorate_domain::clusters::space::nospace_disarm_threshold;
+use quorate_domain::clusters::space::{frees_enough, nospace_disarm_threshold};
 use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE, alarms};
 use quorate_domain::etcd::version::{IssueSeverity, Version};
 use quorate_domain::operations::OperationSummary;
@@ -11,8 +11,6 @@ use std::fmt;
 
 /// The time between two attempts. A client that fills the quota faster needs a person.
 pub const ATTEMPT_INTERVAL_MILLIS: i64 = 86_400_000;
-/// The revision, metadata and page entry of a key.
-pub const BYTES_PER_KEY: u64 = 50;
 /// The leader sends a Raft snapshot to a member that is 5000 entries behind. Before etcd 3.5.23 and 3.6.5, that can
 /// corrupt a member during its defragmentation.
 const MAX_LAG_ENTRIES: u64 = 1000;
@@ -44,8 +42,8 @@ pub struct Compaction {
     pub revision: u64,
     /// The last revision in the backup log; `None` without continuous backup.
     pub recorded_revision: Option<u64>,
-    /// The size of the current keys. Counting can stop once they [fill the quota](live_keys_fill_quota).
-    pub live_bytes: u64,
+    /// The predicted size after the compaction and a defragmentation.
+    pub reclaimed_bytes: u64,
     pub quota: u64,
 }
 
@@ -81,11 +79,6 @@ pub fn has_alarm(view: &ClusterView, name: &str) -> bool {
 /// An attempt that is dated far in the future, by a clock that was wrong, does not count.
 pub fn is_recent(attempt: &OperationSummary, now: Timestamp) -> bool {
     (now.0 - attempt.started_at.0).abs() < ATTEMPT_INTERVAL_MILLIS
-}
-
-/// Half of a database without history can be padding, so larger keys may not fit below the headroom.
-pub fn live_keys_fill_quota(live_bytes: u64, quota: u64) -> bool {
-    live_bytes >= quota / 5 * 2
 }
 
 pub fn decide(situation: &Situation<'_>) -> Decision {
@@ -128,13 +121,13 @@ fn member_obstacle(view: &ClusterView, member: &MemberView) -> Option<Obstacle> 
 }
 
 fn proposal_obstacle(proposal: &Proposal) -> Option<Obstacle> {
-    let Compaction { revision, recorded_revision, live_bytes, quota } = match proposal {
+    let Compaction { revision, recorded_revision, reclaimed_bytes, quota } = match proposal {
         Proposal::Failed(reason) => return Some(Obstacle::Failed(reason.clone())),
         Proposal::Defragment => return None,
         Proposal::Compact(compaction) => *compaction,
     };
-    if live_keys_fill_quota(live_bytes, quota) {
-        return Some(Obstacle::LiveKeys { bytes: live_bytes, quota });
+    if !frees_enough(quota, reclaimed_bytes, quota, true) {
+        return Some(Obstacle::LiveKeys { bytes: reclaimed_bytes, quota });
     }
     let revisions = revision.saturating_sub(recorded_revision?);
     (revisions > 0).then_some(Obstacle::LogBehind { revisions })
@@ -158,7 +151,7 @@ impl fmt::Display for Obstacle {
             Self::Failed(reason) => write!(f, "{}.", reason.trim_end_matches('.')),
             Self::LiveKeys { bytes, quota } => write!(
                 f,
-                "Current keys need at least {} of the {} quota, so compaction may not free enough.",
+                "Current keys need about {} of the {} quota, so a compaction would not free enough.",
                 format_bytes(*bytes),
                 format_bytes(*quota)
             ),
@@ -178,7 +171,7 @@ mod tests {
     use quorate_domain::operations::OperationState;
 
     const NOW: Timestamp = Timestamp(10 * ATTEMPT_INTERVAL_MILLIS);
-    const HISTORY: Compaction = Compaction { revision: 70, recorded_revision: None, live_bytes: 399, quota: 1000 };
+    const HISTORY: Compaction = Compaction { revision: 70, recorded_revision: None, reclaimed_bytes: 749, quota: 1000 };
 
     fn status(view: &mut ClusterView, index: usize) -> &mut MemberStatus {
         view.members[index].status.as_mut().unwrap()
@@ -295,7 +288,7 @@ mod tests {
     #[test]
     fn live_keys_that_fill_the_quota_block_a_compaction() {
         assert_eq!(refusal_of(HISTORY), "");
-        assert!(refusal_of(Compaction { live_bytes: 400, ..HISTORY }).starts_with("Current keys need"));
+        assert!(refusal_of(Compaction { reclaimed_bytes: 750, ..HISTORY }).starts_with("Current keys need"));
     }
 
     #[test]

@@ -96,7 +96,7 @@ incidents! {
         setup: SMALL_QUOTA,
         on_follower: "job culprit 'while sleep 0.5; do etcdctl put /reports/new/$((i++)) </root/value; done'",
         code: "no_space",
-        evidence: &["{follower} (", "largest prefix is “/reports/new/”"],
+        evidence: &["{follower} (", "folder “/reports/new/” holds"],
         fixes: &["edit_settings"],
         ..BASE
     };

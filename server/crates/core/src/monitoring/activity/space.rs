@@ -1,78 +1,97 @@
-//! Finds out whether history or current keys fill a database that is near its quota.
+//! Finds out what fills a database that is near its quota. `rules::monitoring::analysis` decides when.
 
-use super::{Entry, Monitoring, is_within};
-use crate::live::Load;
-use quorate_domain::ClusterId;
+use super::{Entry, Monitoring};
+use crate::error::CoreError;
 use quorate_domain::clusters::ClusterView;
-use quorate_domain::keys::{KUBERNETES_COMPACTION_KEY, PrefixUsage};
-use quorate_domain::monitoring::activity::SpaceUse;
-use quorate_keys::{VisibleKeys, prefix_usage};
+use quorate_domain::keys::space::SpacePart;
+use quorate_domain::monitoring::activity::{SpaceHolder, SpaceUse};
+use quorate_domain::{ClusterId, Problem};
+use quorate_rules::monitoring::analysis::{Attempt, DatabaseState};
 use quorate_rules::monitoring::findings::is_near_quota;
-use quorate_rules::unattended::space::BYTES_PER_KEY;
+use quorate_space::{Analysis, Measure};
 use std::sync::Arc;
-use std::time::Duration;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-const SCAN_TIME_LIMIT: Duration = Duration::from_secs(10);
-/// A scan reads values, so it is rare. During an alarm, a user may be deleting keys.
-const INTERVAL: Duration = Duration::from_secs(3600);
-const ALARM_INTERVAL: Duration = Duration::from_secs(30);
-
 #[derive(Default)]
-pub(super) struct ScanState {
-    started_at: Option<Instant>,
-    /// The revision of the last successful scan.
-    revision: Option<u64>,
+pub(super) struct AnalysisState {
+    task: Option<JoinHandle<()>>,
+    /// With the time of its end.
+    last: Option<(Attempt, Instant)>,
+}
+
+impl Entry {
+    /// Keeps the result for the findings about compaction, and the time for the limit on analyses.
+    fn end_quota_incident(&mut self) {
+        let Some((attempt, _)) = &mut self.analysis.last else { return };
+        if std::mem::take(attempt).state == DatabaseState::default() {
+            return;
+        }
+        let result = Arc::make_mut(&mut self.result);
+        result.space_error = None;
+        if let Some(space) = &mut result.space {
+            space.is_past = true;
+        }
+    }
+
+    fn record_analysis(&mut self, state: DatabaseState, outcome: Result<SpaceUse, CoreError>) {
+        self.analysis.last = Some((Attempt { state, has_failed: outcome.is_err() }, Instant::now()));
+        let result = Arc::make_mut(&mut self.result);
+        match outcome {
+            Ok(space) => {
+                result.space = Some(space.following(result.space.as_ref()));
+                result.space_error = None;
+            }
+            Err(error) => result.space_error = Some(Problem::from(error).title),
+        }
+    }
 }
 
 #[quorate_macros::boxed_futures]
 impl Monitoring {
-    pub(super) fn scan_if_due(&self, entry: &mut Entry, view: &ClusterView) {
-        let Some(leader) = view.leader_member().and_then(|leader| leader.status.as_ref()) else { return };
+    pub(super) fn analyze_if_due(&self, entry: &mut Entry, view: &ClusterView) {
+        let Some(state) = DatabaseState::of(view) else { return };
         if !is_near_quota(view, entry.thresholds.quota_warning_percent) {
-            entry.scan = ScanState::default();
-            return;
+            return entry.end_quota_incident();
         }
-        let revision = Some(leader.revision.0);
-        let interval = if view.alarms.is_empty() { INTERVAL } else { ALARM_INTERVAL };
-        if is_within(interval, entry.scan.started_at) || entry.scan.revision == revision {
+        let is_running = entry.analysis.task.as_ref().is_some_and(|task| !task.is_finished());
+        if is_running || entry.analysis.last.is_some_and(|(last, at)| !state.needs_analysis(last, at.elapsed())) {
             return;
         }
 
-        entry.scan.started_at = Some(Instant::now());
         let (service, id) = (self.clone(), view.id.clone());
-        let quota = view.quota.map_or(0, |quota| quota.0);
-        tokio::spawn(async move {
-            let Some(space) = service.scan(&id, quota).await else { return };
-            let mut all = service.investigations();
-            let was_reclaimed = std::mem::replace(&mut all.entry(&id).scan.revision, revision).is_none();
-            let result = Arc::make_mut(&mut all.entry(&id).result);
-            result.space = Some(space.following(result.space.as_ref(), was_reclaimed));
-        });
+        let quota = view.quota.map_or(state.bytes, |quota| quota.0);
+        entry.analysis.task = Some(tokio::spawn(async move {
+            let Some(outcome) = service.stop.run_until_cancelled(service.space_use(&id, quota)).await else { return };
+            service.investigations().entry(&id).record_analysis(state, outcome);
+        }));
     }
 
-    async fn scan(&self, id: &ClusterId, quota: u64) -> Option<SpaceUse> {
-        let client = self.keys.key_client(id).await.ok()?.member().clone();
-        let database_bytes = client.status(SCAN_TIME_LIMIT).await.ok()?.status.db_size.0;
-        let usage = prefix_usage(&client, &VisibleKeys::all(), SCAN_TIME_LIMIT).await.ok()?;
-
-        let mut live_bytes = usage.bytes.0 + usage.keys.0 * BYTES_PER_KEY;
-        if !usage.complete {
-            let keys = Load::parse(&client.metrics(SCAN_TIME_LIMIT).await.ok()?).keys as u64;
-            live_bytes = (live_bytes.checked_div(usage.keys.0)? * keys).min(database_bytes);
-        }
-
-        let top = |list: &[PrefixUsage], measure: fn(&PrefixUsage) -> u64| {
-            list.first().filter(|top| !top.prefix.is_empty()).map(|top| (top.prefix.clone(), measure(top)))
-        };
-        Some(SpaceUse {
-            database_bytes,
-            live_bytes,
+    async fn space_use(&self, id: &ClusterId, quota: u64) -> Result<SpaceUse, CoreError> {
+        let (measured_at, analysis) = self.operations.current_analysis(id).await?;
+        let older = self.backups.recent_analyses(id).await.ok().flatten().and_then(|(_, _, older)| older);
+        Ok(SpaceUse {
+            measured_at,
+            database_bytes: analysis.database.file_bytes.0,
+            reclaimed_bytes: analysis.database.reclaimed_bytes.0,
+            most_current: holder(&analysis, Measure::Current),
+            most_history: holder(&analysis, Measure::History),
+            most_growth: older.and_then(|(at, older)| Some((holder(&analysis, Measure::Growth(&older))?, at))),
+            is_compacted_by_client: analysis.database.is_kubernetes,
             quota,
             has_refilled: false,
-            largest: top(&usage.largest, |prefix| prefix.bytes.0),
-            most_written: top(&usage.most_written, |prefix| prefix.writes.0),
-            is_compacted_by_client: client.canary_get(KUBERNETES_COMPACTION_KEY, SCAN_TIME_LIMIT).await.ok()?.is_some(),
+            is_past: false,
         })
     }
+}
+
+fn holder(analysis: &Analysis, measure: Measure<'_>) -> Option<SpaceHolder> {
+    let culprit = analysis.culprit(measure).filter(|culprit| culprit.bytes > 0 && !culprit.prefix.is_empty())?;
+    let part = match (culprit.is_key, &culprit.namespace, &culprit.resource) {
+        (true, _, _) => SpacePart::Key,
+        (false, Some(_), _) => SpacePart::Namespace,
+        (false, None, Some(_)) => SpacePart::Resource,
+        (false, None, None) => SpacePart::Folder,
+    };
+    Some(SpaceHolder { part, prefix: culprit.prefix, bytes: culprit.bytes, query: culprit.query })
 }

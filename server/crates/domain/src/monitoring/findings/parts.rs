@@ -228,6 +228,7 @@ impl Finding {
             (self.fix, self.fix_params) = (None, None);
         }
         for key in self.keys.extract_if(.., |key| !is_visible(key)) {
+            self.space = None;
             let details = self.details.iter_mut().map(|detail| &mut detail.text);
             for text in [&mut self.evidence, &mut self.problem, &mut self.advice].into_iter().chain(details) {
                 *text = text.replace(&format!("“{key}”"), HIDDEN);

@@ -1,6 +1,6 @@
 //! Checks stored evidence against the latest poll.
 //!
-//! A hash comparison or a scan of the keys can be an hour old, while a plan measures again. A rule may report what was
+//! A hash comparison or an analysis of the database can be an hour old, while a plan measures again. A rule may report what was
 //! stored, but chooses its fix only from the part that still holds. A diagnosis needs no such check, because it is
 //! discarded whenever a member's health changes.
 
@@ -27,12 +27,14 @@ impl Evidence for ConsistencyReport {
     }
 }
 
-/// The largest database can be another than the scanned one, and keys may have been deleted and compacted since.
+/// The largest database can be another than the analyzed one, and keys may have been deleted and compacted since.
 impl Evidence for SpaceUse {
     fn as_of(&self, view: &ClusterView) -> Self {
         let (database_bytes, in_use) = view.database_sizes();
-        let has_refilled = self.has_refilled && view.quota == Some(JsonU64(self.quota));
-        Self { database_bytes, has_refilled, live_bytes: self.live_bytes.min(in_use), ..self.clone() }
+        // A database with an alarm has reached its quota, also if no member reports the quota.
+        let quota = view.quota.map_or(database_bytes, |quota| quota.0);
+        let has_refilled = self.has_refilled && quota == self.quota;
+        Self { database_bytes, quota, has_refilled, reclaimed_bytes: self.reclaimed_bytes.min(in_use), ..self.clone() }
     }
 }
 

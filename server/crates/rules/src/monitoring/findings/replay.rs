@@ -11,7 +11,8 @@ use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{BackupHealth, Snapshot};
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::keys::Key;
-use quorate_domain::monitoring::activity::{Activity, LinkQuality, MemberActivity};
+use quorate_domain::keys::space::SpaceQuery;
+use quorate_domain::monitoring::activity::{Activity, LinkQuality, MemberActivity, SpaceUse};
 use quorate_domain::monitoring::history::RecentMetrics;
 use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::operations::{OperationKind, OperationSummary};
@@ -84,8 +85,8 @@ impl RuleInput {
         let Investigation { suspects, space, last_writes, .. } = &mut self.investigation;
         suspects.hide_keys();
         last_writes.iter_mut().for_each(|finding| finding.hide_keys(|_| false));
-        for (prefix, _) in space.iter_mut().flat_map(|space| space.largest.iter_mut().chain(&mut space.most_written)) {
-            *prefix = Key(HIDDEN.into());
+        for holder in space.iter_mut().flat_map(SpaceUse::holders_mut) {
+            (holder.prefix, holder.query) = (Key(HIDDEN.into()), SpaceQuery::default());
         }
 
         for (loss, _) in self.losses.data_losses.iter_mut().filter(|(loss, _)| !loss.folder.is_empty()) {

@@ -290,7 +290,7 @@ fn quota_alert_escalates_once_and_a_nospace_alarm_replaces_the_quota_finding() {
     cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 3600.0), ..empty_member_metrics() }];
     let evidence =
         "The database on m2 uses 76% of its 100 GiB quota. At its current growth, it is full in about 24 hours.";
-    assert_eq!(cluster.only_finding().evidence, evidence);
+    assert!(cluster.only_finding().evidence.starts_with(evidence));
     let mut sent = Vec::new();
     for size in [76, 86, 76, 86] {
         cluster.set_db_size_gib(size, size);

@@ -4,6 +4,9 @@ use super::*;
 use crate::monitoring::diagnosis::{Diagnosis, MemberDiagnosis, Tuning};
 use crate::monitoring::findings::{Comparison, Investigation, evaluate};
 use quorate_domain::fixtures::cluster_with_voters;
+use quorate_domain::keys::Key;
+use quorate_domain::keys::space::{SpacePart, SpaceQuery};
+use quorate_domain::monitoring::activity::SpaceHolder;
 use quorate_domain::monitoring::findings::{Finding, FindingCode as Code};
 
 const MIB: u64 = 1 << 20;
@@ -21,10 +24,10 @@ impl Stored {
         Self { comparison: Some(Ok(ConsistencyReport::compare(JsonU64(7), members.collect()))), ..Self::default() }
     }
 
-    fn scan(database_mib: u64, live_mib: u64) -> Self {
+    fn scan(database_mib: u64, reclaimed_mib: u64) -> Self {
         let space = SpaceUse {
             database_bytes: database_mib * MIB,
-            live_bytes: live_mib * MIB,
+            reclaimed_bytes: reclaimed_mib * MIB,
             quota: 100 * MIB,
             ..SpaceUse::default()
         };
@@ -64,6 +67,12 @@ fn cluster_with_sizes(sizes_mib: [u64; 3], in_use_mib: u64) -> ClusterView {
     for (status, size) in view.members.iter_mut().filter_map(|member| member.status.as_mut()).zip(sizes_mib) {
         (status.db_size, status.db_size_in_use) = (JsonU64(size * MIB), JsonU64(in_use_mib * MIB));
     }
+    view
+}
+
+fn full_cluster() -> ClusterView {
+    let mut view = ClusterView { alarms: vec!["NOSPACE (m1)".into()], ..cluster_with_sizes([100; 3], 100) };
+    view.members[0].status.as_mut().unwrap().errors = vec!["memberID:1 alarm:NOSPACE".into()];
     view
 }
 
@@ -135,7 +144,65 @@ fn quota_that_fills_again_despite_compaction_is_raised() {
     {
         let mut stored = Stored::scan(96, 1).with_retention("periodic", retention);
         let first = stored.investigation.space.take().unwrap();
-        stored.investigation.space = Some(first.clone().following(Some(&first), was_reclaimed));
+        let previous = SpaceUse { is_past: was_reclaimed, ..first.clone() };
+        stored.investigation.space = Some(first.following(Some(&previous)));
         assert_eq!(stored.finding(&cluster_with_sizes([96; 3], 96), Code::QuotaUsage).unwrap().fix.unwrap(), fix);
+        assert_eq!(stored.finding(&full_cluster(), Code::NoSpace).unwrap().fix.unwrap(), "reclaim_space");
     }
+}
+
+#[test]
+fn full_database_names_and_links_the_holder_that_decides_the_fix() {
+    let holder = |part, prefix: &str, mib: u64| {
+        let query = SpaceQuery { prefix: Key::raw(prefix), ..SpaceQuery::default() };
+        SpaceHolder { part, prefix: Key::raw(prefix), bytes: mib * MIB, query }
+    };
+    let (current, history) =
+        (holder(SpacePart::Namespace, "/private/a/", 20), holder(SpacePart::Key, "/private/b", 25));
+
+    for (reclaimed, fix, first, sentence) in [
+        (48, "reclaim_space", &history, "The key “/private/b” holds 25 MiB of history."),
+        (74, "reclaim_space", &history, "would free about 26 MiB and leave 74 MiB."),
+        (75, "edit_settings", &current, "The namespace “/private/a/” holds 20 MiB of current data."),
+    ] {
+        let mut stored = Stored::scan(100, reclaimed);
+        let space = stored.investigation.space.as_mut().unwrap();
+        (space.most_current, space.most_history) = (Some(current.clone()), Some(history.clone()));
+        space.most_growth = Some((holder(SpacePart::Resource, "/private/c/", 9), Default::default()));
+
+        let mut finding = stored.finding(&full_cluster(), Code::NoSpace).unwrap();
+        assert_eq!((finding.fix.as_deref(), finding.space.as_deref()), (Some(fix), Some(&first.query)));
+        assert!(finding.problem.contains(sentence), "{finding:?}");
+        assert!(finding.evidence.contains("“/private/c/” has grown by 9 MiB since 1970-01-01"), "{finding:?}");
+
+        finding.hide_quoted_keys(|_| false);
+        assert!(!serde_json::to_string(&finding).unwrap().contains("private"), "{finding:?}");
+    }
+}
+
+#[test]
+fn missing_or_failed_analysis_is_reported_and_that_of_an_earlier_incident_is_not_used() {
+    let mut past = Stored::scan(100, 90);
+    past.investigation.space.as_mut().unwrap().is_past = true;
+    for mut stored in [Stored::default(), past] {
+        stored.investigation.space_error = Some("No free space".into());
+        let finding = stored.finding(&full_cluster(), Code::NoSpace).unwrap();
+        assert_eq!((finding.cause, finding.fix.as_deref()), (None, Some("reclaim_space")));
+        assert!(finding.problem.contains("has not been analyzed"), "{finding:?}");
+        assert!(finding.evidence.contains("failed: No free space."), "{finding:?}");
+    }
+}
+
+#[test]
+fn analysis_of_a_much_smaller_database_predicts_nothing() {
+    let finding = Stored::scan(76, 30).finding(&full_cluster(), Code::NoSpace).unwrap();
+    assert!(finding.problem.ends_with("Another 24 MiB has not been analyzed yet."), "{finding:?}");
+    assert_eq!(finding.cause, None);
+}
+
+#[test]
+fn scan_in_an_older_support_bundle_can_be_read() {
+    let stored = r#"{"database_bytes": 9, "live_bytes": 4, "largest": ["/a/", 3], "is_compacted_by_client": false}"#;
+    let expected = SpaceUse { database_bytes: 9, reclaimed_bytes: 4, ..SpaceUse::default() };
+    assert_eq!(serde_json::from_str::<SpaceUse>(stored).unwrap(), expected);
 }
