@@ -62,8 +62,13 @@ pub(crate) async fn kubernetes_check(
     leader: Option<&MemberClient>,
 ) -> Option<Check> {
     let found = !planner.kubernetes_prefixes(&context.target(), leader?).await.is_empty();
-    let advice = "kube-apiserver compacts etcd every 5 minutes by default. An additional compaction can make its watches and \
-                  paginated lists start again";
+    let advice = if has_alarm(context, NOSPACE) {
+        "kube-apiserver cannot compact during the NOSPACE alarm, so this compaction is necessary. It can make watches and \
+         paginated lists start again"
+    } else {
+        "kube-apiserver compacts etcd every 5 minutes by default. An additional compaction can make its watches and \
+         paginated lists start again"
+    };
     found.then(|| Check::new(CheckKind::Kubernetes, "", Verdict::Warn, "Kubernetes manages compaction", advice))
 }
 

@@ -263,7 +263,7 @@ fn no_headroom_message(member: &str, size: u64, quota: u64) -> String {
     };
     format!(
         "{member}: after compaction and defragmentation, the live data ({}) {relation} the quota ({}). Choose Finish manually. \
-         Then {raise_quota_advice} under Change settings, or delete keys; the Maintenance tab lists the largest prefixes. Afterwards, run \
+         Then {raise_quota_advice} under Change settings, or delete keys; Keys → Space shows the largest. Afterwards, run \
          Reclaim space again{skip_advice}",
         format_bytes(size),
         format_bytes(quota),
