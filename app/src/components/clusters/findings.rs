@@ -14,6 +14,7 @@ use crate::navigate::Navigator;
 use crate::session::Session;
 use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
+use quorate_domain::keys::space::{SpaceGrouping, SpaceQuery};
 use quorate_domain::live::LiveMessage;
 use quorate_domain::monitoring::diagnosis::HostCommand;
 use quorate_domain::monitoring::findings::{Detail, Finding, FindingCode, FindingStatus, FleetFindings, Input};
@@ -69,7 +70,8 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         | C::ContinuousBackupInvalid
         | C::ContinuousBackupMaintenance => (routes::cluster_backups(cluster?), "View continuous backup"),
         C::CertificateExpiry | C::ClientCertificateExpiry => (routes::cluster_security(cluster?), "View certificates"),
-        C::FrequentElections | C::QuotaUsage | C::SlowFsync | C::SlowCommit | C::SlowPeers => {
+        code if code.is_about_quota() => (space_link(cluster?, status.finding.space.as_deref()), "View space usage"),
+        C::FrequentElections | C::SlowFsync | C::SlowCommit | C::SlowPeers => {
             (routes::cluster_metrics(cluster?), "View charts")
         }
         C::CompactionDisabled => return None,
@@ -87,6 +89,16 @@ pub(crate) fn details_link(status: &FindingStatus) -> Option<(String, &'static s
         C::ConsoleBackupFailed => (routes::CONSOLE_BACKUPS.to_owned(), "View console backups"),
         _ => return None,
     })
+}
+
+fn space_link(cluster: &ClusterId, query: Option<&SpaceQuery>) -> String {
+    let page = routes::cluster_space(cluster);
+    let Some(query) = query else { return page };
+    let (by, prefix) = (query.by.map_or("", SpaceGrouping::name), query.prefix.to_string());
+    let parts = [("by", by), ("prefix", prefix.as_str()), ("namespace", query.namespace.as_str())];
+    let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
+    let parts: Vec<String> = parts.map(|(name, value)| format!("{name}={}", routes::escape(value))).collect();
+    format!("{page}?{}", parts.join("&"))
 }
 
 /// The page that starts the fix of a finding, and the text of a link to it.

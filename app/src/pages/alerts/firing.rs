@@ -70,13 +70,14 @@ fn row((alert, current): &Entry, session: Session, to_silence: RwSignal<Option<A
     .boxed()
 }
 
-/// Links to the fix, or else to the details.
+/// Links to the fix, or else to the details. A full database has both, because deleting keys can be the better fix.
 fn next_step(status: &FindingStatus, session: Session) -> Option<AnyView> {
     let (kind, cluster) = (status.finding.fix.as_deref().and_then(OperationKind::parse), status.cluster.as_ref());
     let details = || details_link(status).map(|(href, label)| link_button(ButtonVariant::Plain, href, label));
     match fix_link(status).zip(kind.map(OperationKind::permission)) {
         Some(((href, label), action)) if session.can_in(cluster, action) => {
-            Some(view! { <a class="button" href=href>{label}</a> }.boxed())
+            let fix = view! { <a class="button" href=href>{label}</a> }.boxed();
+            Some((fix, details().filter(|_| status.finding.code.is_about_quota())).into_any())
         }
         Some(((_, label), action)) => Some((denied(&[&label], action, cluster), details()).into_any()),
         None => details(),

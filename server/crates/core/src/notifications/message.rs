@@ -37,6 +37,9 @@ impl Message {
         };
         let (object, link) = match &alert.cluster {
             Some(_) if alert.cluster_removed => (alert.cluster_name.as_str(), format!("{public_url}/")),
+            Some(id) if finding.code.is_about_quota() => {
+                (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}/keys/space"))
+            }
             Some(id) => (alert.cluster_name.as_str(), format!("{public_url}/clusters/{id}")),
             None => ("Quorate", format!("{public_url}/")),
         };
@@ -188,6 +191,13 @@ mod tests {
             cluster_removed: false,
         };
         Message::new(alert, "https://localhost")
+    }
+
+    #[test]
+    fn full_database_links_to_the_space_page() {
+        let finding = Finding::new(FindingCode::NoSpace, Severity::Critical, "");
+        let message = Message::new(Alert { finding, ..message(None).alert.unwrap() }, "https://localhost");
+        assert_eq!(message.link, "https://localhost/clusters/c-aaaaaaaaaaaaaaaa/keys/space");
     }
 
     #[test]
