@@ -9,9 +9,11 @@ mod backup;
 mod backup_source;
 mod clusters;
 mod ctl;
+mod failure;
 mod healthcheck;
 mod log_filter;
 mod package_docs;
+mod print;
 mod secrets;
 mod tokens;
 

@@ -7,14 +7,12 @@ mod change;
 pub(super) mod check;
 mod client;
 mod download;
-mod failure;
 mod host;
 mod inventory;
 mod logs;
 mod loss;
 mod names;
 mod operation;
-mod print;
 mod rename;
 mod report;
 mod rollout;
@@ -22,11 +20,11 @@ mod silence;
 mod snapshot;
 mod top;
 
+use super::failure::{self, Failure, Status};
+use super::print::{self, Format};
 use change::ChangeArgs;
 use clap::{Args, Subcommand};
 use client::Client;
-use failure::{Failure, Status};
-use print::Format;
 use quorate_domain::monitoring::findings::{Finding, FindingStatus};
 use quorate_domain::operations::OperationKind;
 use rollout::{RolloutArgs, Selector};
@@ -223,10 +221,7 @@ impl CtlArgs {
         match self.connect_and_run() {
             Ok(code) => code,
             Err(failure) if is_check => check::fail(format, &failure.message),
-            Err(failure) => {
-                print::stderr(&format!("quorate: {}", failure.message));
-                ExitCode::from(failure.status as u8)
-            }
+            Err(failure) => failure.report(),
         }
     }
 

@@ -1,7 +1,9 @@
 //! Errors and exit statuses.
 
+use super::print;
 use quorate_domain::{Problem, ProblemKind};
 use std::error::Error;
+use std::process::ExitCode;
 
 /// The exit status of a command that did not succeed. Scripts depend on these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +52,12 @@ impl Failure {
     /// Appends a line to the message.
     pub(super) fn with_hint(self, hint: &str) -> Self {
         Self::new(self.status, format!("{}\n{hint}", self.message))
+    }
+
+    /// Prints the message, and returns the exit status.
+    pub(super) fn report(self) -> ExitCode {
+        print::stderr(&format!("quorate: {}", self.message));
+        ExitCode::from(self.status as u8)
     }
 }
 
