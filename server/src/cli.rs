@@ -1,7 +1,7 @@
 //! The command line.
 //!
-//! Every command except `serve` and `restore` can run while the console is serving. Passwords are read from standard
-//! input, never from arguments. A token is printed once, as the only content of standard output.
+//! Every command except `serve` and `restore` can run while the console is serving. The console's passwords are read
+//! from standard input, never from arguments. A token is printed once, as the only content of standard output.
 
 mod accounts;
 mod audit;
@@ -11,10 +11,13 @@ mod clusters;
 mod ctl;
 mod failure;
 mod healthcheck;
+mod inspect;
 mod log_filter;
 mod package_docs;
 mod print;
+mod progress;
 mod secrets;
+mod space;
 mod tokens;
 
 use crate::http::cidr::Cidr;
@@ -83,6 +86,12 @@ enum Command {
     /// Exit status: 0 success, 1 error, 2 invalid usage or not confirmed, 3 plan refused, 4 operation paused, 5 cluster
     /// unhealthy, 6 awaiting approval, 7 application not back. `check` has the exit statuses of monitoring plugins.
     Ctl(Box<ctl::CtlArgs>),
+    /// Show what fills an etcd snapshot, a stopped member's database or a running cluster
+    ///
+    /// Needs no console, and changes nothing. For example: quorate inspect today.db --since last-week.db
+    ///
+    /// Without FILE, streams a snapshot from a running cluster, with the flags or variables of etcdctl.
+    Inspect(Box<inspect::InspectArgs>),
     /// Migrate the database to this version and exit (serve migrates automatically)
     Migrate,
     /// Back up the console's database, without the master key
@@ -205,11 +214,13 @@ const SYSTEMD_UNIT: &str = include_str!("../quorate.service");
 
 /// The definition of all commands and flags.
 pub fn command() -> clap::Command {
-    // `ctl` accepts the server's global options, but has no use for them.
+    // `ctl` and `inspect` accept the server's global options, but have no use for them.
     let command = Cli::command();
     let globals = command.get_arguments().filter(|argument| argument.is_global_set());
     let hidden: Vec<clap::Arg> = globals.map(|argument| argument.clone().hide(true)).collect();
-    command.mut_subcommand("ctl", |ctl| ctl.args(hidden))
+    command
+        .mut_subcommand("ctl", |ctl| ctl.args(hidden.clone()))
+        .mut_subcommand("inspect", |inspect| inspect.args(hidden))
 }
 
 /// Parses the process arguments and runs the command.
@@ -278,6 +289,9 @@ fn run_command(cli: Cli) -> Result<ExitCode, StartError> {
     if let Command::Ctl(ctl) = command {
         return Ok(ctl.run());
     }
+    if let Command::Inspect(inspect) = command {
+        return Ok(inspect.run());
+    }
     let settings = Settings::load(config.as_deref(), &overrides)?;
     log_to_stderr(&settings, &command);
     // Use at least four worker threads, because page rendering and password hashing can each block a thread for a
@@ -322,7 +336,7 @@ async fn dispatch(command: Command, settings: Settings) -> Result<ExitCode, Star
         Command::Audit(audit) => return audit.run(&settings).await,
         Command::Secrets(secrets) => secrets.run(&settings).await?,
         Command::Healthcheck(check) => return Ok(check.run(&settings).await),
-        Command::Ctl(_) | Command::Openapi | Command::Unit | Command::PackageDocs { .. } => {}
+        Command::Ctl(_) | Command::Inspect(_) | Command::Openapi | Command::Unit | Command::PackageDocs { .. } => {}
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -223,7 +223,7 @@ async fn list_sessions(console: &Console) -> Result<(), StartError> {
 }
 
 /// Reads one line from standard input, without its line ending. On a terminal, prompts for it with echo disabled.
-fn read_password(from_pipe: bool) -> Result<SecretString, StartError> {
+pub(super) fn read_password(from_pipe: bool) -> Result<SecretString, StartError> {
     let read_error = |source| StartError::System { context: "cannot read the password from standard input", source };
     let stdin = std::io::stdin();
     let echo_guard =

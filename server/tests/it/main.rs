@@ -19,6 +19,8 @@ mod fleet;
 mod history;
 mod hosts;
 #[cfg(test)]
+mod inspect;
+#[cfg(test)]
 mod key_names;
 mod keys;
 mod lab;
