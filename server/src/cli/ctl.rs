@@ -18,6 +18,7 @@ mod report;
 mod rollout;
 mod silence;
 mod snapshot;
+mod space;
 mod top;
 
 use super::failure::{self, Failure, Status};
@@ -73,6 +74,8 @@ enum CtlCommand {
         #[arg(long)]
         once: bool,
     },
+    /// Show what fills a cluster's database, and what is growing
+    Space(space::SpaceArgs),
     /// Print the members' logs, merged by time
     Logs(logs::LogsArgs),
     /// Download an archive with a cluster's status, logs, metrics and configuration
@@ -247,6 +250,7 @@ impl CtlCommand {
             Self::Status { cluster } => return report::status(client, format, &cluster).await,
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
             Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
+            Self::Space(args) => return args.run(client, format).await,
             Self::Accept(accept) => return accept.run(client, format).await,
             Self::Queue(command) => return command.run(client, format).await,
             Self::AutoReclaim(args) => return args.run(client, format).await,

@@ -5,6 +5,7 @@ mod backup_log;
 mod check;
 mod faults;
 mod losses;
+mod space;
 
 use crate::support::{Api, App, assert_contains_all, until};
 use quorate_domain::Role;
