@@ -103,6 +103,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/clusters/:id/logs") view=Page::Admin(AdminPage::ClusterLogs) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/activity") view=Page::Admin(AdminPage::ClusterActivity) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/keys") view=Page::Keys(KeyPage::Browser) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/keys/space") view=Page::Keys(KeyPage::Space) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/copy-keys") view=Page::Keys(KeyPage::Copy) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/delete-keys") view=Page::Keys(KeyPage::Delete) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id/import-keys") view=Page::Keys(KeyPage::Import) ssr=SsrMode::Async/>
@@ -122,6 +123,7 @@ pub fn App() -> impl IntoView {
                     <Route path=path!("/backups") view=Page::Admin(AdminPage::Backups) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id") view=Page::Admin(AdminPage::Snapshot) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id/keys") view=Page::Keys(KeyPage::SnapshotBrowser) ssr=SsrMode::Async/>
+                    <Route path=path!("/snapshots/:id/space") view=Page::Keys(KeyPage::SnapshotSpace) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id/compare") view=Page::Keys(KeyPage::CompareSnapshot) ssr=SsrMode::Async/>
                     <Route path=path!("/snapshots/:id/restore-new") view=Page::Changes(WizardOrOperationPage::RestoreNew) ssr=SsrMode::Async/>
                     <Route path=path!("/alerts") view=Page::Admin(AdminPage::Alerts) ssr=SsrMode::Async/>

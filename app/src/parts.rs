@@ -64,12 +64,14 @@ pub(crate) enum Page {
 #[derive(Clone, Copy)]
 pub(crate) enum KeyPage {
     Browser,
+    Space,
     Leases,
     Compare,
     Copy,
     Delete,
     Import,
     SnapshotBrowser,
+    SnapshotSpace,
     CompareSnapshot,
 }
 
@@ -147,12 +149,14 @@ pub(crate) enum OverviewPanel {
 fn keys(page: KeyPage) -> Result<AnyView, SplitLoaderError> {
     Ok(match page {
         KeyPage::Browser => keys::Keys(),
+        KeyPage::Space => keys::ClusterSpace(),
         KeyPage::Leases => keys::Leases(),
         KeyPage::Compare => keys::CompareKeys(),
         KeyPage::Copy => CopyKeys(),
         KeyPage::Delete => DeleteKeys(),
         KeyPage::Import => ImportKeys(),
         KeyPage::SnapshotBrowser => keys::SnapshotKeys(),
+        KeyPage::SnapshotSpace => keys::SnapshotSpace(),
         KeyPage::CompareSnapshot => keys::CompareSnapshot(),
     })
 }

@@ -162,6 +162,10 @@ pub(crate) fn bulk_keys(id: &ClusterId, page: BulkKeyPage, prefix: &Key) -> Stri
     format!("/clusters/{id}/{page}?prefix={}", escape(&prefix.to_string()))
 }
 
+pub(crate) fn cluster_space(id: &ClusterId) -> String {
+    format!("/clusters/{id}/keys/space")
+}
+
 pub(crate) fn cluster_leases(id: &ClusterId) -> String {
     format!("/clusters/{id}/leases")
 }
@@ -237,6 +241,10 @@ pub(crate) fn snapshot(id: &SnapshotId) -> String {
 
 pub(crate) fn snapshot_keys(id: &SnapshotId) -> String {
     format!("/snapshots/{id}/keys")
+}
+
+pub(crate) fn snapshot_space(id: &SnapshotId) -> String {
+    format!("/snapshots/{id}/space")
 }
 
 /// The download path for a snapshot file.

@@ -28,6 +28,7 @@ pub mod releases;
 pub mod security;
 pub mod serving;
 pub mod snapshots;
+pub mod space;
 pub mod tokens;
 pub mod users;
 pub mod vaults;
@@ -63,5 +64,5 @@ macro_rules! backend {
 backend! {
     access account approvals audit bulk_hosts checklist clusters console continuous_backup findings fleet hosts keys
     maintenance notifications oidc opened_snapshots operations overview planning readiness releases security serving
-    snapshots tokens users vaults
+    snapshots space tokens users vaults
 }

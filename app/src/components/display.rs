@@ -1,6 +1,7 @@
 //! Components that only display data.
 
 mod badge;
+mod bar;
 mod copy;
 pub(crate) mod diff;
 mod empty;
@@ -14,6 +15,7 @@ mod table;
 pub(crate) mod time;
 
 pub(crate) use badge::{Tone, badge};
+pub(crate) use bar::stacked_bar;
 pub(crate) use copy::{CopyBox, copy_text, copyable_id};
 pub(crate) use empty::{empty_state, empty_state_with_action};
 pub(crate) use facts::fact_list;

@@ -17,6 +17,7 @@ mod rows;
 mod scan_progress;
 mod search;
 mod snapshot_keys;
+mod space;
 mod toolbar;
 mod tree;
 mod undo;
@@ -27,6 +28,7 @@ pub(crate) use compare_snapshot::CompareSnapshot;
 pub(crate) use input::{KEY_HINT, parse_prefix, parse_revision};
 pub(crate) use leases::Leases;
 pub(crate) use snapshot_keys::SnapshotKeys;
+pub(crate) use space::{ClusterSpace, SnapshotSpace};
 pub(crate) use toolbar::saved_files::file_size_text;
 
 use crate::components::display::{Tone, text_note};

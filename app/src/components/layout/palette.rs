@@ -113,6 +113,7 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
     let subpages = [
         (Action::ViewClusters, "metrics", "Page", routes::cluster_metrics(id)),
         (Action::ViewKeys, "keys", "Page", routes::cluster_keys(id)),
+        (Action::ViewKeys, "space", "Page", routes::cluster_space(id)),
         (Action::ViewKeys, "leases", "Page", routes::cluster_leases(id)),
         (Action::ViewSnapshots, "backups", "Page", routes::cluster_backups(id)),
         (Action::ViewClusters, "security", "Page", routes::cluster_security(id)),

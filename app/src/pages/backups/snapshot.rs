@@ -109,6 +109,11 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
     let compare = routes::compare_snapshot(&id, &Key::default());
     let compare =
         move || (can_read && is_good.get()).then(|| link_button(ButtonVariant::Plain, compare.clone(), "Compare…"));
+    // Without a cluster, no key rules say which names a user may see.
+    let (space, can_view_space) = (routes::snapshot_space(&id), can_read || snapshot.cluster.is_some());
+    let space = move || {
+        (can_view_space && is_good.get()).then(|| link_button(ButtonVariant::Plain, space.clone(), "View space usage"))
+    };
     let details_view = move || {
         page_state
             .with(|s| vaults.with(|vaults| facts::details_view(s, vaults.iter().find(|vault| vault.id == s.vault))))
@@ -121,7 +126,7 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
         <header class="page-head">
             <h1 class="snapshot-name"><bdi>{name}</bdi></h1>
             <div class="cluster-health" role="status" aria-live="polite">{move || state.get().map(|state| state.view())}</div>
-            <div class="page-actions">{move || compare()}</div>
+            <div class="page-actions">{move || space()}{move || compare()}</div>
         </header>
         {move || deleted_note()}
         {move || in_progress.get().then(|| progress(page_state, actions))}

@@ -1,4 +1,4 @@
-//! The tabs of a cluster. A tab with two pages has a second row of links.
+//! The tabs of a cluster. A tab with several pages has a second row of links.
 
 use crate::data::BoxedView;
 use crate::session::Session;
@@ -11,7 +11,11 @@ type Page = (&'static str, &'static str, &'static str);
 
 const TABS: [(&str, Action, &[Page]); 8] = [
     ("Overview", Action::ViewClusters, &[("", "", "Overview"), ("/operations", "", "Operations")]),
-    ("Keys", Action::ViewKeys, &[("/keys", "Browser", "Keys"), ("/leases", "Leases", "Leases")]),
+    (
+        "Keys",
+        Action::ViewKeys,
+        &[("/keys", "Browser", "Keys"), ("/keys/space", "Space", "Space"), ("/leases", "Leases", "Leases")],
+    ),
     ("Metrics", Action::ViewClusters, &[("/metrics", "Charts", "Metrics"), ("/activity", "Activity", "Activity")]),
     ("Logs", Action::CheckHosts, &[("/logs", "", "Logs")]),
     ("Backups", Action::ViewClusters, &[("/backups", "", "Backups")]),

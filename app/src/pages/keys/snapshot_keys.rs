@@ -64,16 +64,20 @@ fn page(snapshot: &Snapshot, location: BrowserLocation) -> AnyView {
             .into_any()
         }
     };
-    let (title, name) = (format!("Keys in {}", snapshot.name), snapshot.name.clone());
+    view! { {snapshot_head("Keys in ", snapshot)}{move || content()} }.boxed()
+}
+
+/// The heading of a page about a snapshot's contents: `lead` and the snapshot's name, above its summary.
+pub(super) fn snapshot_head(lead: &'static str, snapshot: &Snapshot) -> AnyView {
+    let (title, name) = (format!("{lead}{}", snapshot.name), snapshot.name.clone());
     let back = link_button(ButtonVariant::Plain, routes::snapshot(&snapshot.id), "Snapshot details");
     view! {
         {browser_tab_title(move || title.clone())}
         <header class="page-head">
-            <h1 class="snapshot-name">"Keys in "<bdi>{name}</bdi></h1>
+            <h1 class="snapshot-name">{lead}<bdi>{name}</bdi></h1>
             <div class="page-actions">{back}</div>
         </header>
         {snapshot_summary(snapshot)}
-        {move || content()}
     }
     .boxed()
 }

@@ -1,6 +1,7 @@
 //! Table cells. A cell's value determines how it is displayed, sorted and searched.
 
 use crate::components::display::badge::{Tone, badge};
+use crate::components::display::bar::stacked_bar;
 use crate::components::display::copy::copyable_id;
 use crate::components::display::icon::Icon;
 use crate::components::display::time;
@@ -79,6 +80,13 @@ pub(crate) enum Cell {
         max: u64,
         text: String,
     },
+    /// A [`stacked_bar`] of the `segments`, sorted by `value` and labelled with `text`.
+    Bar {
+        value: u64,
+        segments: Vec<(&'static str, u64)>,
+        max: u64,
+        text: String,
+    },
     /// The name of the leader, with its icon.
     Leader(String),
     Actions(Vec<RowAction>),
@@ -114,6 +122,7 @@ impl Cell {
             Self::Link { text, .. }
             | Self::Number { text, .. }
             | Self::Badge { text, .. }
+            | Self::Bar { text, .. }
             | Self::Meter { text, .. } => text.clone(),
             Self::TextNote { text, note }
             | Self::LinkNote { text, note, .. }
@@ -130,8 +139,8 @@ impl Cell {
             (Self::Empty, _) => Ordering::Less,
             (_, Self::Empty) => Ordering::Greater,
             (
-                Self::Number { value: a, .. } | Self::Meter { value: a, .. },
-                Self::Number { value: b, .. } | Self::Meter { value: b, .. },
+                Self::Number { value: a, .. } | Self::Meter { value: a, .. } | Self::Bar { value: a, .. },
+                Self::Number { value: b, .. } | Self::Meter { value: b, .. } | Self::Bar { value: b, .. },
             ) => a.cmp(b),
             (Self::Badge { tone: a, text: x }, Self::Badge { tone: b, text: y }) => a.cmp(b).then_with(|| x.cmp(y)),
             (a, b) if a.timestamp().is_some() && b.timestamp().is_some() => a.timestamp().cmp(&b.timestamp()),
@@ -178,6 +187,9 @@ impl Cell {
                 view! { <span class="leader">{name} <span class="leader-word">"leader"</span></span> }.boxed()
             }
             Self::Meter { value, max, text } => meter(value, max, text),
+            Self::Bar { segments, max, text, .. } => {
+                view! { <span class="cell-bar">{stacked_bar(&segments, max)}<span>{text}</span></span> }.boxed()
+            }
             Self::Actions(actions) => actions
                 .into_iter()
                 .filter_map(|action| handler.clone().map(|handler| action_button(action, handler)))
