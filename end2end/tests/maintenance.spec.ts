@@ -1,11 +1,11 @@
-// The Maintenance tab, and a Kubernetes object that is reached from its largest prefix.
+// The Maintenance tab, and a Kubernetes object that is reached from the Space page.
 import { readFileSync } from "node:fs";
 import { TOP } from "../lib/console.mjs";
 import { onHost } from "../lib/lab.mjs";
 import { expect, refusal, test } from "./fixtures";
 import { expectOutcome, logIn, open, reauthenticateIfAsked, shots, shotsWideAndNarrow } from "./steps";
 
-test("sizes, prefixes, the schedule, the consistency check and a compaction", async ({ page, console: server, cluster, expectedTrouble }) => {
+test("sizes, space, the schedule, the consistency check and a compaction", async ({ page, console: server, cluster, expectedTrouble }) => {
   expectedTrouble.push(...refusal(422, "/rpc/set_defrag_schedule"));
   const etcdctl = (args: string, input?: Buffer) => onHost(cluster.hosts[0].number, `etcdctl ${args}`, input);
   const service = readFileSync(`${TOP}server/crates/keys/tests/kubernetes/service.pb`);
@@ -32,8 +32,10 @@ test("sizes, prefixes, the schedule, the consistency check and a compaction", as
   await page.getByRole("button", { name: "Delete", exact: true }).click();
   await expect(region("Scheduled defragmentation")).toContainText("No schedule");
 
-  await region("Largest prefixes, table").getByRole("link", { name: "/registry/services/" }).click();
-  await page.getByText("web", { exact: true }).click();
+  await region("Database size").getByRole("link", { name: "View space usage" }).click();
+  await page.getByRole("button", { name: "Analyze now" }).click();
+  await page.getByRole("link", { name: "By folder" }).click();
+  for (const name of ["/registry/", "services/", "web"]) await region("Parts, table").getByRole("link", { name, exact: true }).click();
   await expect(page.getByRole("textbox", { name: "Value", exact: true })).toContainText("kind: Service");
   await shotsWideAndNarrow(page, "kubernetes-object");
   await page.getByRole("button", { name: "History" }).click();

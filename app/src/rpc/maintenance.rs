@@ -4,14 +4,10 @@ use super::wire::calls;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::consistency::ConsistencyReport;
 use quorate_domain::edits::EditVersion;
-use quorate_domain::keys::KeyUsage;
 use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 use quorate_domain::unattended::AutoReclaim;
 
 calls! {
-    /// Queries etcd for the largest and most frequently written prefixes.
-    viewer fn get_key_usage(id: ClusterId) -> KeyUsage;
-
     /// Compares the hashes of the members' key-value stores.
     operator fn consistency_check(id: ClusterId) -> ConsistencyReport as ConsistencyCheck;
 

@@ -3,7 +3,6 @@
 pub(super) mod auto_reclaim;
 mod consistency;
 mod operations;
-mod prefixes;
 mod schedule;
 mod sizes;
 
@@ -33,7 +32,6 @@ fn panels(view: ClusterSignal) -> AnyView {
         {operations::routine_panel(&view)}
         {sizes::panel(view.clone(), can_run_guarded)}
         {auto_reclaim::panel(&id, may(Action::RunDangerous))}
-        {may(Action::ViewKeys).then(|| prefixes::panel(&view))}
         <div class="columns">
             {schedule::panel(&view, can_run_guarded)}
             {can_run_guarded.then(|| consistency::panel(view.clone()))}

@@ -3,12 +3,12 @@
 use super::{has_alarm, parse_number, start_operation_button};
 use crate::components::RequestTask;
 use crate::components::display::{Cell, Column, DataTable, Icon, Row, RowAction, Tone};
-use crate::components::forms::{ButtonVariant, Field, dialog_buttons, form, open_dialog_button};
+use crate::components::forms::{ButtonVariant, Field, dialog_buttons, form, link_button, open_dialog_button};
 use crate::components::layout::Dialog;
 use crate::data::{BoxedView, memo};
 use crate::live::ClusterSignal;
 use crate::navigate::Navigator;
-use crate::{format, kinds};
+use crate::{format, kinds, routes};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::space::{DEFAULT_KEEP_REVISIONS, fragmentation};
@@ -43,6 +43,7 @@ pub(super) fn panel(view: ClusterSignal, can_run_guarded: bool) -> AnyView {
             <div class="panel-head">
                 <h2>"Database size"</h2>
                 <div class="page-actions">
+                    {link_button(ButtonVariant::Plain, routes::cluster_space(&id.get_value()), "View space usage")}
                     {compact}
                     {start_operation_button(&id.get_value(), OperationKind::Defragment, ButtonVariant::Plain, "Defragment all…")}
                 </div>
