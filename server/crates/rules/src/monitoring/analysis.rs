@@ -17,6 +17,7 @@ const MAX_BYTES_PER_SECOND: u64 = 8 << 20;
 pub struct DatabaseState {
     pub revision: u64,
     pub bytes: u64,
+    pub bytes_in_use: u64,
     pub has_alarm: bool,
 }
 
@@ -31,7 +32,13 @@ impl DatabaseState {
     /// `None` without a leader.
     pub fn of(view: &ClusterView) -> Option<Self> {
         let revision = view.leader_member()?.status.as_ref()?.revision.0;
-        Some(Self { revision, bytes: view.database_sizes().0, has_alarm: has_alarm(view, NOSPACE) })
+        let (bytes, bytes_in_use) = view.database_sizes();
+        Some(Self { revision, bytes, bytes_in_use, has_alarm: has_alarm(view, NOSPACE) })
+    }
+
+    /// A compaction deletes history without a new revision.
+    fn has_shrunk_from(self, bytes_in_use: u64) -> bool {
+        self.bytes_in_use < bytes_in_use - bytes_in_use / 20
     }
 
     fn min_interval(self) -> Duration {
@@ -44,17 +51,19 @@ impl DatabaseState {
             return true;
         }
         // During an alarm, a user may be deleting keys.
-        let is_urgent = self.has_alarm || self.bytes.abs_diff(last.state.bytes) > last.state.bytes / 20;
+        let has_shrunk = self.has_shrunk_from(last.state.bytes_in_use);
+        let is_urgent = self.has_alarm || has_shrunk || self.bytes.abs_diff(last.state.bytes) > last.state.bytes / 20;
         let interval = if last.has_failed { RETRY_INTERVAL } else { MAX_AGE };
         let has_waited = elapsed >= self.min_interval() && (is_urgent || elapsed >= interval);
-        has_waited && (last.has_failed || self.revision != last.state.revision)
+        has_waited && (last.has_failed || has_shrunk || self.revision != last.state.revision)
     }
 
     /// Whether a result of this `age` can replace a new analysis. During an alarm, keys can only be deleted.
     pub fn is_described_by(self, result: &DatabaseSpace, age: Duration) -> bool {
         let is_of_this_alarm =
             self.has_alarm && result.alarms.iter().any(|alarm| alarm == NOSPACE) && age < self.min_interval();
-        is_of_this_alarm || (result.revision.0 == self.revision && age < MAX_AGE)
+        let is_recent = is_of_this_alarm || (result.revision.0 == self.revision && age < MAX_AGE);
+        is_recent && !self.has_shrunk_from(result.file_bytes.0 - result.free_bytes.0)
     }
 }
 
@@ -64,7 +73,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     const GIB: u64 = 1 << 30;
-    const IDLE: DatabaseState = DatabaseState { revision: 7, bytes: 2 * GIB, has_alarm: false };
+    const IDLE: DatabaseState = DatabaseState { revision: 7, bytes: 2 * GIB, bytes_in_use: GIB, has_alarm: false };
     const WRITTEN: DatabaseState = DatabaseState { revision: 8, ..IDLE };
     const FULL: DatabaseState = DatabaseState { has_alarm: true, ..IDLE };
 
@@ -79,6 +88,7 @@ mod tests {
             (IDLE, false, DatabaseState { bytes: 3 * GIB, ..WRITTEN }, Some(414)),
             (IDLE, false, FULL, Some(0)),
             (FULL, true, FULL, Some(286)),
+            (FULL, false, DatabaseState { bytes_in_use: GIB / 2, ..FULL }, Some(286)),
             (small, false, DatabaseState { revision: 8, ..small }, Some(30)),
         ] {
             let is_due =
@@ -89,13 +99,14 @@ mod tests {
 
     #[test]
     fn result_is_reused_at_its_revision_or_briefly_during_its_alarm() {
-        let before = DatabaseSpace { revision: JsonU64(7), ..DatabaseSpace::default() };
+        let before = DatabaseSpace { revision: JsonU64(7), file_bytes: JsonU64(GIB), ..DatabaseSpace::default() };
         let during = DatabaseSpace { alarms: vec![NOSPACE.into()], ..before.clone() };
         let deleted = DatabaseState { revision: 8, ..FULL };
         for (now, result, seconds, is_reused) in [
             (IDLE, &before, 3599, true),
             (IDLE, &before, 3600, false),
             (WRITTEN, &during, 0, false),
+            (DatabaseState { bytes_in_use: GIB / 2, ..FULL }, &during, 0, false),
             (deleted, &before, 0, false),
             (deleted, &during, 285, true),
             (deleted, &during, 286, false),

@@ -92,7 +92,7 @@ fn name_holders(finding: &mut Finding, space: &SpaceUse, is_reclaimable: bool) {
         holders.sort_by_key(|(holder, _)| std::cmp::Reverse(holder.map(|holder| holder.bytes)));
     }
     for (holder, content) in holders {
-        let Some(holder) = holder else { continue };
+        let Some(holder) = holder.filter(|holder| holder.bytes >= space.database_bytes / 100) else { continue };
         let sentence = format!("{} holds {} of {content}.", subject(finding, holder), format_bytes(holder.bytes));
         if finding.space.is_none() {
             finding.space = Some(Box::new(holder.query.clone()));
