@@ -5,6 +5,7 @@
 
 use crate::database::data_dir;
 use crate::database::reserve::ensure_free_space;
+use crate::monitoring::alerts::hide_keys_in_alerts;
 use crate::store::{base_options, schema_version, single_connection_pool};
 use crate::{Result, Store, StoreError};
 use quorate_domain::Timestamp;
@@ -167,6 +168,7 @@ async fn sanitize_and_verify(store: &Store, path: &Path, stamp: &BackupStamp) ->
         if schema >= FIRST_SCHEMA_WITH_SPACE_RESULTS {
             // They can be calculated again, and as ciphertext they would be most of the compressed backup.
             sqlx::query("DELETE FROM space_results").execute(&backup).await.map_err(to_error)?;
+            hide_keys_in_alerts(&backup).await?;
         }
         let insert = "INSERT INTO settings (name, value) VALUES (?, ?)
              ON CONFLICT (name) DO UPDATE SET value = excluded.value";

@@ -4,8 +4,9 @@ use crate::database::cells::{self, RowExt};
 use crate::database::tx::RowReader;
 use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::ids::SilenceId;
-use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, Silence};
+use quorate_domain::monitoring::findings::{Alert, AlertState, Finding, FindingSettings, Silence};
 use quorate_domain::{ClusterId, ClusterVisibility, Timestamp};
+use sqlx::SqlitePool;
 use sqlx::sqlite::SqliteRow;
 
 const READ_ACTION: &str = "reading alerts";
@@ -23,6 +24,20 @@ fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
         silence: None,
         cluster_removed: row.cell("cluster_removed")?,
     })
+}
+
+/// Removes the key names from the alerts in `backup`, because that file leaves this machine.
+pub(crate) async fn hide_keys_in_alerts(backup: &SqlitePool) -> Result<()> {
+    let to_error = |error| StoreError::driver(WRITE_ACTION, error);
+    let query = sqlx::query("SELECT id, finding FROM alerts WHERE json_array_length(finding, '$.keys') > 0");
+    let mut tx = backup.begin().await.map_err(to_error)?;
+    for row in query.fetch_all(&mut *tx).await.map_err(to_error)? {
+        let (id, mut finding): (i64, Finding) = (row.cell("id")?, row.json("finding")?);
+        finding.hide_quoted_keys(|_| false);
+        let update = sqlx::query("UPDATE alerts SET finding = ? WHERE id = ?").bind(cells::json("finding", &finding)?);
+        update.bind(id).execute(&mut *tx).await.map_err(to_error)?;
+    }
+    tx.commit().await.map_err(to_error)
 }
 
 #[quorate_macros::boxed_futures]

@@ -5,7 +5,9 @@ use crate::support::{Fixture, assert_not_found, audit, raw, user};
 use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule};
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::{ConsoleBackupId, SecretId, Timestamp, VaultId};
+use quorate_domain::keys::Key;
+use quorate_domain::monitoring::findings::{Alert, Finding, FindingCode};
+use quorate_domain::{ConsoleBackupId, SecretId, Severity, Timestamp, VaultId};
 use quorate_store::{
     BackupStamp, CodePurpose, DATABASE_FILE, KEY_FILE, MasterKey, NewAuditEntry, OneTimeCodeRow, SessionRow,
     StagedBackup, Store, StoreError, VaultRow,
@@ -27,7 +29,7 @@ fn secret_id() -> SecretId {
     SecretId::from_random([3; 10])
 }
 
-/// A database with a user, a session, a one-time code and a secret, and a backup of it.
+/// A database with a user, a session, a one-time code, a secret and an alert, and a backup of it.
 async fn fixture_with_backup() -> (Fixture, TempDir, PathBuf) {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
@@ -42,6 +44,21 @@ async fn fixture_with_backup() -> (Fixture, TempDir, PathBuf) {
     let (purpose, expires_at) = (CodePurpose::Invite, Timestamp(i64::MAX));
     tx.insert_code(&OneTimeCodeRow { hash: "code".into(), purpose, user: None, expires_at }).await.unwrap();
     tx.put_secret(&secret_id(), "sudo", &SecretString::from("hunter2"), Timestamp(1)).await.unwrap();
+    let mut finding = Finding::new(FindingCode::NoSpace, Severity::Critical, "The database is full.");
+    let key = finding.quote(&Key::raw("/payroll/anna"));
+    finding.explain(&format!("The key {key} holds it."));
+    let alert = Alert {
+        id: 0,
+        cluster: None,
+        cluster_name: String::new(),
+        labels: Default::default(),
+        finding,
+        started_at: NOW,
+        resolved_at: None,
+        silence: None,
+        cluster_removed: false,
+    };
+    tx.save_alert(&alert).await.unwrap();
     tx.commit().await.unwrap();
     let backup = f.store.create_backup(&stamp()).await.unwrap();
     let (backup_dir, path) = (tempfile::tempdir().unwrap(), backup.path().to_owned());
@@ -75,6 +92,7 @@ async fn restored_console_backup_has_secrets_but_no_sessions_or_invitation_codes
     let bytes = fs::read(&file).unwrap();
     let contains = |needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
     assert!(contains(b"anna") && !contains(b"hunter2"), "secrets are encrypted");
+    assert!(contains(b"The database is full") && !contains(b"payroll"), "alerts have no key names");
     assert!(!contains(b"what a session holds"), "deleted rows are not in free pages");
     let key = fs::read_to_string(f.dir.path().join(KEY_FILE)).unwrap();
     assert!(
