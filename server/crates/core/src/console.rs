@@ -139,6 +139,9 @@ impl Console {
         self.backups.clean_up_console_backups().await?;
         self.backups.recover_interrupted_drills(restored.is_some()).await?;
         self.backups.queue_due_content_checks().await?;
+        if restored.is_some() {
+            self.backups.analyze_after_console_restore().await?;
+        }
         self.clusters.load_expected_states().await?;
         self.clusters.start_polling_all_clusters().await?;
         self.backups.start_continuous_backups().await?;

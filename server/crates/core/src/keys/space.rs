@@ -34,7 +34,10 @@ fn baseline<'a>(
     let is_requested = |result: &SpaceResult| result.subject.snapshot() == Some(since);
     // A snapshot of another cluster gets the same error as an unknown one, because that cluster may be hidden.
     if !results.iter().any(is_requested) {
-        return Err(Problem::field("since", format!("This cluster has no analyzed snapshot {since}")));
+        return Err(Problem::field(
+            "since",
+            format!("This cluster has no analyzed snapshot {since}. Analyze it first"),
+        ));
     }
     Ok(predecessors(results, newer).into_iter().find(|result| is_requested(result)))
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use quorate_disk::{CheckedFile, ensure_free_space};
-use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::space::SpaceProgress;
 use quorate_domain::problem::with_subject;
@@ -19,6 +19,7 @@ use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId};
 use quorate_operations::CallError;
 use quorate_rules::backups::space_results::{SpaceSubject, discovered_to_analyze};
 use quorate_space::Analysis;
+use quorate_store::SnapshotFilter;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Seek, Write};
@@ -144,6 +145,13 @@ impl Backups {
                 service.analyze_unattended(&id).await;
             }
         }));
+    }
+
+    /// A console backup has no results.
+    pub(crate) async fn analyze_after_console_restore(&self) -> Result<(), CoreError> {
+        let good = SnapshotFilter { state: Some(SnapshotState::Good), ..SnapshotFilter::default() };
+        self.analyze_discovered(&self.store.snapshots(&good, u32::MAX).await?);
+        Ok(())
     }
 
     fn join_or_start_run(&self, subject: SpaceSubject) -> watch::Receiver<Run> {
