@@ -92,14 +92,19 @@ impl Analysis {
         sums
     }
 
+    /// The roots are sorted, so the last match is the innermost.
+    fn root_of(&self, path: &[u8]) -> Option<&Key> {
+        self.roots.iter().rfind(|root| root.is_prefix_of(path))
+    }
+
     pub(crate) fn object<'a>(&self, path: &'a [u8]) -> Option<ObjectPath<'a>> {
-        self.roots.iter().find_map(|root| ObjectPath::parse(root.as_bytes(), path))
+        ObjectPath::parse(self.root_of(path)?.as_bytes(), path)
     }
 
     /// The name of the resource that has `path`. It says which Kubernetes cluster that is, if there are several.
     pub(crate) fn resource_of(&self, path: &[u8]) -> Option<String> {
         let name = Key::raw(&self.object(path)?.resource_name());
-        let root = self.roots.iter().find(|root| root.is_prefix_of(path))?;
+        let root = self.root_of(path)?;
         Some(if self.roots.len() > 1 { format!("{name} in {root}") } else { name.to_string() })
     }
 

@@ -31,7 +31,9 @@ pub struct Culprit {
 impl Analysis {
     pub fn table(&self, query: &SpaceQuery, older: Option<&Self>) -> SpaceTable {
         let by = query.by.unwrap_or(By::Resource);
-        let by = if by.needs_kubernetes() && self.roots.is_empty() { By::Folder } else { by };
+        // An etcd that has only the events does not show its `--etcd-prefix`.
+        let has_resources = self.folders().any(|part| self.resource(part.path.as_bytes()).is_some());
+        let by = if by.needs_kubernetes() && !has_resources { By::Folder } else { by };
         let query = SpaceQuery { by: Some(by), ..query.clone() };
 
         let mut rows = self.rows(&query, older);

@@ -125,6 +125,17 @@ fn every_grouping_leads_to_the_keys_and_adds_up() {
 }
 
 #[test]
+fn nested_and_unknown_kubernetes_prefixes_invent_no_resource() {
+    for (keys, expected) in [
+        (["/r/namespaces/kube-system", "/r/t/namespaces/kube-system"], "namespaces in /r/t/, namespaces in /r/"),
+        (["compact_rev_key", "/kubernetes.io/events/a/b"], "/kubernetes.io/, compact_rev_key"),
+    ] {
+        let analysis = analysis_of(&puts(2, 1, |n| keys[n].to_owned()));
+        assert_eq!(names(&analysis.table(&SpaceQuery::default(), None).rows), expected);
+    }
+}
+
+#[test]
 fn culprits_and_growth_name_the_narrowest_part() {
     let (older, newer) = (kubernetes(0), kubernetes(40));
     let culprit = |analysis: &Analysis, measure| {

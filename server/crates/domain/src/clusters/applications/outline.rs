@@ -82,9 +82,12 @@ impl KeyOutline {
     /// The prefix of each Kubernetes cluster. The compaction key alone shows none, so the default is assumed.
     pub fn kubernetes(&self) -> Vec<Key> {
         let found: BTreeSet<Key> = self.keys.iter().filter_map(|key| kubernetes_prefix(key.as_bytes())).collect();
-        let mut prefixes = Vec::from_iter(found);
-        // A custom resource can have the same name.
-        prefixes.dedup_by(|inner, outer| outer.is_prefix_of(inner.as_bytes()));
+        // A custom resource can have the same name. Its group has a dot.
+        let is_group_in = |outer: &Key, inner: &Key| {
+            inner.0.strip_prefix(outer.as_bytes()).is_some_and(|folder| folder.contains(&b'.'))
+        };
+        let is_cluster = |prefix: &&Key| !found.iter().any(|outer| is_group_in(outer, prefix));
+        let mut prefixes = Vec::from_iter(found.iter().filter(is_cluster).cloned());
         if prefixes.is_empty() && self.keys.contains(&Key(KUBERNETES_COMPACTION_KEY.to_vec())) {
             prefixes.push(Key::raw(KUBERNETES_PREFIX));
         }
@@ -146,7 +149,8 @@ mod tests {
             (&["/registry/web/1", "/registry/namespaces/shop"][..], "", "/registry/"),
             (&["/registry/pods/a", "compact_rev_key", "/bootstrap/1", "k3s/apiaddresses"], "/registry/", ""),
             (&["/k8s/a/namespaces/kube-system", "/k8s/b/1", "/registry/web/1"], "/k8s/a/", "/k8s/b/ /registry/"),
-            (&["/a/namespaces/kube-system", "/a/crd/namespaces/kube-system", "compact_rev_key"], "/a/", ""),
+            (&["/a/namespaces/kube-system", "/a/x.io/namespaces/kube-system", "compact_rev_key"], "/a/", ""),
+            (&["/a/namespaces/kube-system", "/a/tenant/namespaces/kube-system"], "/a/ /a/tenant/", ""),
             (&["/a/old-namespaces/kube-system", "/bootstrap/1"], "", "/a/ /bootstrap/"),
         ] {
             let list = outline(keys).applications(Vec::new());
