@@ -72,8 +72,12 @@ impl InspectArgs {
         let (mut growth, mut warnings) = (None, Vec::new());
         if let Some(older) = &older {
             warnings.extend(check_order(&newer, older)?);
-            let times = newer.origin.at.zip(older.origin.at).filter(|(at, earlier)| at > earlier);
-            growth = Some(newer.analysis.growth(&older.analysis, times.map(|(at, earlier)| at.since(earlier)), quota));
+            let elapsed = newer.origin.at.zip(older.origin.at).map(|(at, earlier)| at.since(earlier));
+            growth = Some(newer.analysis.growth(&older.analysis, elapsed, quota));
+            if self.quota.is_some() && elapsed < Some(quorate_space::MIN_FORECAST_MILLIS) {
+                let reason = "There is no prediction, because the files' times are not known to be ten minutes apart.";
+                warnings.push(reason.to_owned());
+            }
         }
 
         let queries = self.tables.queries(&newer.analysis.database)?;

@@ -5,6 +5,9 @@ use crate::tally::parent_of;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::space::SpaceGrowth;
 
+/// The history rises and falls between two compactions, which Kubernetes makes every five minutes.
+pub const MIN_FORECAST_MILLIS: u64 = 10 * 60_000;
+
 fn change(new: u64, old: u64) -> i64 {
     new.cast_signed() - old.cast_signed()
 }
@@ -20,7 +23,8 @@ impl Analysis {
         let (new, old) = (&self.database, &older.database);
         // etcd fills its free pages before it extends the file.
         let [used, used_before] = [new, old].map(|database| database.file_bytes.0 - database.free_bytes.0);
-        let seconds_until_full = elapsed_millis.filter(|millis| *millis > 0).zip(quota).and_then(|(millis, quota)| {
+        let period = elapsed_millis.filter(|millis| *millis >= MIN_FORECAST_MILLIS);
+        let seconds_until_full = period.zip(quota).and_then(|(millis, quota)| {
             let left = if new.file_bytes.0 >= quota { 0 } else { quota - used };
             let millis = (u128::from(left) * u128::from(millis)).checked_div(used.checked_sub(used_before)?.into())?;
             u64::try_from(millis / 1000).ok().map(JsonU64)

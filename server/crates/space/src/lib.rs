@@ -12,5 +12,6 @@ mod tally;
 mod tests;
 
 pub use analysis::Analysis;
+pub use growth::MIN_FORECAST_MILLIS;
 pub use pass::analyze;
 pub use table::{Culprit, Measure};

@@ -149,8 +149,9 @@ fn culprits_and_growth_name_the_narrowest_part() {
 
     let used = |analysis: &Analysis| analysis.database.file_bytes.0 - analysis.database.free_bytes.0;
     let quota = used(&newer) + 2 * (used(&newer) - used(&older));
-    assert_eq!(newer.growth(&older, Some(60_000), Some(quota)).seconds_until_full, Some(120.into()));
-    assert_eq!(older.growth(&newer, Some(60_000), Some(quota)).seconds_until_full, None);
+    assert_eq!(newer.growth(&older, Some(600_000), Some(quota)).seconds_until_full, Some(1200.into()));
+    assert_eq!(newer.growth(&older, Some(599_999), Some(quota)).seconds_until_full, None);
+    assert_eq!(older.growth(&newer, Some(600_000), Some(quota)).seconds_until_full, None);
 }
 
 #[test]
