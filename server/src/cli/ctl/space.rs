@@ -10,6 +10,7 @@ use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_domain::SnapshotId;
 use quorate_domain::keys::space::{SpaceGrouping, SpaceQuery, SpaceSource, SpaceView};
+use quorate_domain::plural::format_bytes;
 use serde_json::json;
 
 #[derive(Args)]
@@ -51,6 +52,13 @@ impl SpaceArgs {
             return Err(Failure::error(failure.unwrap_or_else(|| "There is no result yet. Add --now.".to_owned())));
         };
 
+        if since.is_some() && report.since.is_none() {
+            return Err(Failure::error(
+                "The --since snapshot is not an earlier state of the same data. Select an older snapshot of this \
+                 cluster, or compare the two files with `quorate inspect`.",
+            ));
+        }
+
         let mut tables = Vec::new();
         for query in self.tables.queries(&report.database)? {
             let next: SpaceView = client.get(&path(&route, since.as_ref(), &query)).await?;
@@ -58,7 +66,11 @@ impl SpaceArgs {
             tables.push(same.ok_or_else(|| Failure::error("A new result has arrived. Repeat the command."))?.table);
         }
         let mut warnings = Vec::from_iter(failure);
-        warnings.extend(view.is_limited.then(|| "Keys that your key rules hide are counted as other.".to_owned()));
+        warnings.extend(view.is_limited.then(|| "Keys that you cannot list are counted as other.".to_owned()));
+        let (largest, analyzed) = (cluster.database_sizes().0, report.database.file_bytes.0);
+        if self.snapshot.is_none() && largest.abs_diff(analyzed) > analyzed / 10 {
+            warnings.push(format!("The largest member's database now has {}.", format_bytes(largest)));
+        }
         let origin = |source: SpaceSource| Origin {
             name: source.snapshot.map_or_else(|| format!("cluster {}", cluster.name), |id| format!("snapshot {id}")),
             at: Some(source.at),

@@ -181,6 +181,8 @@ fn no_snapshot(errors: &[(&MemberClient, EtcdError)]) -> Failure {
     }
     if errors.iter().any(|(_, error)| error.is_auth_error()) {
         failure = failure.with_hint("A snapshot needs a user with the root role. Check --user and its password.");
+    } else if errors.iter().any(|(client, _)| client.endpoint().url.starts_with("http://")) {
+        failure = failure.with_hint("If the members use TLS, add --cacert, --cert and --key.");
     }
     failure
 }

@@ -22,5 +22,7 @@ async fn soak_space_shows_a_new_analysis_or_a_snapshot() {
     assert_contains_all(&text, &["cluster orders", id, "GROWTH", "By folder", "/a&b/large"]);
     let folder = ctl.json(0, "space orders --prefix /a&b/").await;
     assert_eq!(folder["tables"][0]["rows"][0]["prefix"], "/a&b/large");
+    let itself = ctl.run(1, &format!("space orders --snapshot {id} --since {id}")).await.1;
+    assert_contains_all(&itself, &["not an earlier state"]);
     assert_contains_all(&ctl.run(1, "space orders --by resource").await.1, &["no Kubernetes cluster"]);
 }
