@@ -10,7 +10,7 @@ use crate::support::assert_contains_all;
 use quorate_testkit::etcd::ETCD_3_6;
 use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Before systemd 245, `--reverse` with `--lines` skips the newest entries.
 const OLD_JOURNALCTL: &str = r#"case "$*" in *--reverse*--lines*) /usr/bin/journalctl "$@" | tail -n 1 ;; *) exec /usr/bin/journalctl "$@" ;; esac"#;
@@ -91,6 +91,8 @@ async fn soak_restart_is_refused_if_the_tag_moved_to_an_incompatible_image() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restarts_by_a_liveness_probe_are_reported() {
     let test = ContainerCluster::adopt("kubeadm.sh", "external", 1).await;
+    // The manifest before the change is known-good.
+    test.cluster.diagnose().await;
     let break_probe =
         "sed -i 's,/livez,/missing,; s/failureThreshold: 8/failureThreshold: 3/' /etc/kubernetes/manifests/etcd.yaml";
     test.exec_with_helpers(
@@ -99,8 +101,9 @@ async fn soak_restarts_by_a_liveness_probe_are_reported() {
     )
     .await;
 
-    let finding = test.cluster.wait_for_finding(|finding| finding["code"] == "member_flapping").await;
-    assert_contains_all(&finding.to_string(), &["liveness probe"]);
+    let is_explained = |finding: &Value| finding["code"] == "member_flapping" && finding["fix"] == "revert_change";
+    let finding = test.cluster.wait_for_finding(is_explained).await;
+    assert_contains_all(&finding.to_string(), &["without logging an error", "etcd.yaml", "now /missing"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
