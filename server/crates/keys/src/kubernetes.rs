@@ -4,8 +4,10 @@
 //! its `ObjectMeta`. Values that kube-apiserver encrypted start with `k8s:enc:`.
 
 mod cbor;
+mod metadata;
 mod yaml;
 
+pub use metadata::{Metadata, Owner};
 pub(crate) use yaml::yaml;
 
 use prost::Message;
@@ -49,6 +51,14 @@ struct ObjectMeta {
     name: Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
     namespace: Vec<u8>,
+    #[prost(bytes = "vec", tag = "5")]
+    uid: Vec<u8>,
+    #[prost(int64, tag = "7")]
+    generation: i64,
+    #[prost(message, optional, tag = "9")]
+    deletion_timestamp: Option<metadata::Time>,
+    #[prost(message, repeated, tag = "13")]
+    owner_references: Vec<metadata::OwnerReference>,
 }
 
 #[derive(Deserialize)]
@@ -125,7 +135,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn encoded_secret() -> Vec<u8> {
-        let meta = ObjectMeta { name: b"db-password".to_vec(), namespace: b"prod".to_vec() };
+        let meta = ObjectMeta { name: b"db-password".to_vec(), namespace: b"prod".to_vec(), ..ObjectMeta::default() };
         let raw = Object { metadata: Some(meta) }.encode_to_vec();
         let type_meta = Some(TypeMeta { api_version: b"v1".to_vec(), kind: b"Secret".to_vec() });
         [PROTOBUF_PREFIX, &Unknown { type_meta, raw }.encode_to_vec()].concat()

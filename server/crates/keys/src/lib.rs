@@ -9,7 +9,7 @@ mod diff;
 pub mod files;
 pub mod forms;
 mod index;
-mod kubernetes;
+pub mod kubernetes;
 mod leases;
 mod maintainer;
 mod matcher;

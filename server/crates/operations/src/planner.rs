@@ -29,6 +29,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
+use quorate_domain::keys::kubernetes::{DeletedScope, Scope};
 use quorate_domain::operations::cleanup::Leftovers;
 use quorate_domain::operations::host_task::HostTask;
 use quorate_domain::operations::{LogEntry, OutputLine, Progress};
@@ -163,6 +164,11 @@ pub trait ClusterStore: Send + Sync {
     /// The keys behind [`Self::known_applications`], by the name of their cluster.
     async fn known_keys(&self, _cluster: &str) -> Result<KeyOutline, StoreError> {
         Ok(KeyOutline::default())
+    }
+
+    /// The latest deletion of a namespace or CRD that the console knows, including one that began a moment ago.
+    async fn last_deletion(&self, _cluster: &ClusterId, _scope: &Scope) -> Result<Option<DeletedScope>, CallError> {
+        Ok(None)
     }
 
     async fn baseline(&self, _member: &ClusterMemberRecord, _at: Moment) -> Result<Option<Baseline>, StoreError> {

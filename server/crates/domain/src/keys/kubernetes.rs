@@ -3,6 +3,10 @@
 //! Below `--etcd-prefix`, a key is `[group/]resource/[namespace/]name`. Only custom resources and the kinds that
 //! extend the API have a group, and every group has a dot.
 
+mod scope;
+
+pub use scope::{DeletedScope, Scope, ScopeKind};
+
 /// The resources that are stored under another name than their own.
 const RENAMED: [(&str, &str); 5] = [
     ("controllers", "replicationcontrollers"),

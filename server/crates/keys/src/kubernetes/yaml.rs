@@ -20,8 +20,12 @@ static DESCRIPTOR_POOL: LazyLock<Option<DescriptorPool>> =
 
 /// The object in `value` as YAML; none unless it is a built-in kind in valid protobuf, or CBOR.
 pub(crate) fn yaml(value: &[u8]) -> Option<String> {
+    yaml_serde::to_string(&decode(value)?).ok()
+}
+
+pub(super) fn decode(value: &[u8]) -> Option<Json> {
     if let Some(object) = cbor::decode(value) {
-        return yaml_serde::to_string(&object).ok();
+        return Some(object);
     }
     let envelope = value.strip_prefix(PROTOBUF_PREFIX).filter(|bytes| bytes.len() <= MAX_DECODED_BYTES)?;
     let Unknown { type_meta, raw } = Unknown::decode(envelope).ok()?;
@@ -31,7 +35,7 @@ pub(crate) fn yaml(value: &[u8]) -> Option<String> {
     let Json::Object(mut object) = fields(&message) else { return None };
     object.insert("apiVersion".into(), api_version.into());
     object.insert("kind".into(), kind.into());
-    yaml_serde::to_string(&object).ok()
+    Some(object.into())
 }
 
 fn message_descriptor(api_version: &str, kind: &str) -> Option<MessageDescriptor> {

@@ -106,7 +106,8 @@ impl UndoPreview {
 
 pub(super) async fn plan(planner: &Planner, params: UndoChangesParams) -> Result<Plan, PlanError> {
     let record = load_record(planner, &params.cluster).await?;
-    if !(1..=params.to_revision.0).contains(&params.from_revision.0) {
+    let range = params.range();
+    if !(1..=range.to_revision.0).contains(&range.from_revision.0) {
         return Err(PlanError::field("from_revision", "Enter a revision from 1 to `to_revision`"));
     }
     let preview = preview(planner, &record, &params).await;
@@ -132,11 +133,11 @@ async fn find_keys(
     let states = match &params.snapshot {
         Some(snapshot) => vec![EarlierState::Snapshot(snapshot.clone())],
         // A mistyped range must not select a snapshot.
-        None if planner.revision(&target).await? < params.to_revision.0 => {
-            return Err(format!("{} has not reached revision {}", record.name, params.to_revision).into());
+        None if planner.revision(&target).await? < range.to_revision.0 => {
+            return Err(format!("{} has not reached revision {}", record.name, range.to_revision).into());
         }
         None => {
-            let backups = planner.snapshots.earlier_backups(id, params.from_revision.0).await?;
+            let backups = planner.snapshots.earlier_backups(id, range.from_revision.0).await?;
             [vec![EarlierState::Cluster], backups].concat()
         }
     };
@@ -193,12 +194,12 @@ fn build_plan(
     params: &UndoChangesParams,
     preview: Result<UndoPreview, CallError>,
 ) -> Result<Plan, PlanError> {
-    let target = ClusterTarget::from(record);
+    let (target, range) = (ClusterTarget::from(record), params.range());
     // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
-    let title = format!("{}: undo revisions {} to {}", record.name, params.from_revision, params.to_revision);
+    let title = format!("{}: undo revisions {} to {}", record.name, range.from_revision, range.to_revision);
     let mut plan = bulk::plan(KIND, record, title, serde_json::to_value(params)?);
     let save = KeysCall::SaveChanges {
-        range: params.range(),
+        range,
         include_leased: params.include_leased,
         only_deleted: params.only_deleted,
         earlier: preview.as_ref().ok().and_then(|preview| Some(preview.earlier.as_ref()?.0.clone())),

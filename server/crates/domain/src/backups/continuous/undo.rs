@@ -6,6 +6,7 @@ use crate::backups::snapshots::Snapshot;
 use crate::ids::{ClusterId, SnapshotId, TimelineId};
 use crate::json_u64::JsonU64;
 use crate::keys::Key;
+use crate::keys::kubernetes::{Scope, ScopeKind};
 use serde::{Deserialize, Serialize};
 
 /// Each unreadable snapshot can cost a download.
@@ -60,11 +61,23 @@ pub fn earlier_backups(from: u64, snapshots: &[Snapshot], windows: &[RestoreWind
 pub struct UndoChangesParams {
     /// ID of the cluster in which to undo changes.
     pub cluster: ClusterId,
-    /// The first revision to undo (inclusive).
-    pub from_revision: JsonU64,
-    /// The last revision to undo (inclusive).
-    pub to_revision: JsonU64,
-    /// Key prefix; empty for all keys.
+    /// The first revision to undo (inclusive). With `namespace` or `crd`, the revision at which the deletion began;
+    /// the default is the latest deletion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_revision: Option<JsonU64>,
+    /// The last revision to undo (inclusive). Not used with `namespace` or `crd`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_revision: Option<JsonU64>,
+    /// Restore this Kubernetes namespace with its objects and bound volumes, instead of a range of revisions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// Restore this Kubernetes CRD, such as `widgets.example.com`, with its objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crd: Option<String>,
+    /// With `namespace` or `crd`, also replace the objects that were created again after the deletion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace_recreated: bool,
+    /// Key prefix; empty for all keys. With `namespace` or `crd`, the `--etcd-prefix` of Kubernetes, which is detected.
     #[serde(default)]
     pub prefix: Key,
     /// Also revert keys that had a lease before or after the range. A key whose earlier lease has expired is skipped.
@@ -83,10 +96,18 @@ pub struct UndoChangesParams {
 }
 
 impl UndoChangesParams {
+    /// The namespace or CRD to restore.
+    pub fn scope(&self) -> Option<Scope> {
+        let scope = |kind, name: &String| Scope { prefix: self.prefix.clone(), kind, name: name.clone() };
+        let namespace = self.namespace.as_ref().map(|name| scope(ScopeKind::Namespace, name));
+        namespace.or_else(|| self.crd.as_ref().map(|name| scope(ScopeKind::Crd, name)))
+    }
+
+    /// A missing revision is 0, which no valid range has.
     pub fn range(&self) -> ChangeRange {
         ChangeRange {
-            from_revision: self.from_revision,
-            to_revision: self.to_revision,
+            from_revision: self.from_revision.unwrap_or_default(),
+            to_revision: self.to_revision.unwrap_or_default(),
             prefix: Some(self.prefix.clone()),
             timeline: self.timeline.clone(),
             snapshot: self.snapshot.clone(),

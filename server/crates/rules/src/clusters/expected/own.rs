@@ -54,9 +54,9 @@ impl OwnDeletion {
             Params::CopyKeys(copy) if is_rollback => {
                 (copy.destination_prefix().clone(), after(copy.destination_revision))
             }
-            Params::UndoChanges(undo) if is_rollback => (undo.prefix.clone(), after(Some(undo.to_revision))),
+            Params::UndoChanges(undo) if is_rollback => (undo.prefix.clone(), after(undo.to_revision)),
             Params::UndoChanges(undo) if !undo.only_deleted => {
-                (undo.prefix.clone(), undo.from_revision.0..=undo.to_revision.0)
+                (undo.prefix.clone(), undo.from_revision?.0..=undo.to_revision?.0)
             }
             _ => return None,
         };

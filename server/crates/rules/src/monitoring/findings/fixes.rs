@@ -99,8 +99,11 @@ pub(super) fn restore(view: &ClusterView, snapshot: Option<SnapshotId>, loss: Op
 pub(super) fn undo(view: &ClusterView, loss: &DataLoss) -> Params {
     Params::UndoChanges(UndoChangesParams {
         cluster: view.id.clone(),
-        from_revision: JsonU64(loss.before.revision + 1),
-        to_revision: JsonU64(loss.after.revision),
+        from_revision: Some(JsonU64(loss.before.revision + 1)),
+        to_revision: Some(JsonU64(loss.after.revision)),
+        namespace: None,
+        crd: None,
+        replace_recreated: false,
         prefix: loss.folder.clone(),
         include_leased: false,
         only_deleted: true,
