@@ -1,10 +1,11 @@
-//! Identifies Kubernetes objects in values. Decoding is for display only, and the result is never written back.
+//! Identifies Kubernetes objects in values. A decoded object is never written back.
 //!
 //! The envelope is `Unknown` from `k8s.io/apimachinery/pkg/runtime/generated.proto`. Field 1 of every stored object is
 //! its `ObjectMeta`. Values that kube-apiserver encrypted start with `k8s:enc:`.
 
 mod cbor;
 mod metadata;
+pub mod restore;
 mod yaml;
 
 pub use metadata::{Metadata, Owner};
