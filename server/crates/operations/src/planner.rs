@@ -309,6 +309,17 @@ pub trait SnapshotStore: Send + Sync {
         selection: KeySelection,
     ) -> Result<KeyChanges, CallError>;
 
+    /// Reads the keys that a restore of `scope` can need: from `earlier`, or else exactly as they were before `from`.
+    async fn kubernetes_objects(
+        &self,
+        _cluster: &ClusterId,
+        _scope: &Scope,
+        _from: Option<u64>,
+        _earlier: Option<&EarlierState>,
+    ) -> Result<KeyChanges, CallError> {
+        Err("there is no backup".into())
+    }
+
     /// Returns the backups from before revision `from`, the most recent state first.
     async fn earlier_backups(&self, _cluster: &ClusterId, _from: u64) -> Result<Vec<EarlierState>, CallError> {
         Ok(Vec::new())

@@ -60,6 +60,10 @@ impl Keys {
         for (number, location) in locations.iter().enumerate() {
             let prefix =
                 if action == "key.import" { prefix_for_audit_log(&location.prefix) } else { location.prefix.clone() };
+            let prefix = match OperationKind::UndoChanges.params(&plan.params) {
+                Ok(OperationParams::UndoChanges(undo)) => undo.scope().map_or(prefix, |scope| scope.key()),
+                _ => prefix,
+            };
             let audited_name = self.audit.format_key_object(&location.cluster, &prefix).await?;
             match number {
                 0 => object = audited_name,

@@ -32,7 +32,7 @@ use quorate_operations::planner::{
 };
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
-use quorate_revision_log::KeyValue;
+use quorate_revision_log::{ChangedKeys, KeyValue};
 use quorate_rules::backups::continuous::RecordingObstacle;
 use quorate_rules::backups::good_data::Catalog;
 use quorate_rules::backups::restore_history::RestoreHistory;
@@ -360,6 +360,26 @@ impl CredentialStore for ConsoleInventory {
     }
 }
 
+fn key_changes(found: Result<(ChangedKeys, String), crate::CoreError>) -> Result<KeyChanges, CallError> {
+    let (changed, source) = found.map_err(|error| {
+        let Problem { title, detail, .. } = error.into();
+        format!("{title}. {detail}").trim_end().to_owned()
+    })?;
+    let record = |KeyValue { key, value, create_revision, mod_revision, version, lease }: KeyValue| {
+        KeyRecord::from(Pair { key, value, create_revision, mod_revision, version, lease })
+    };
+    let last_checked_revision = changed.last_checked_revision;
+    let keys = changed.map(move |change| {
+        change.map(|change| KeyChange {
+            key: Key(change.key),
+            before: change.before.map(record),
+            after: change.after.map(record),
+            changed_later: change.changed_later,
+        })
+    });
+    Ok(KeyChanges::new(keys, source, last_checked_revision))
+}
+
 #[async_trait]
 impl SnapshotStore for ConsoleInventory {
     async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
@@ -453,23 +473,17 @@ impl SnapshotStore for ConsoleInventory {
         range: &ChangeRange,
         selection: KeySelection,
     ) -> Result<KeyChanges, CallError> {
-        let (changed, source) = self.0.backups.changed_keys(cluster, range, selection).await.map_err(|error| {
-            let Problem { title, detail, .. } = error.into();
-            format!("{title}. {detail}").trim_end().to_owned()
-        })?;
-        let record = |KeyValue { key, value, create_revision, mod_revision, version, lease }: KeyValue| {
-            KeyRecord::from(Pair { key, value, create_revision, mod_revision, version, lease })
-        };
-        let last_checked_revision = changed.last_checked_revision;
-        let keys = changed.map(move |change| {
-            change.map(|change| KeyChange {
-                key: Key(change.key),
-                before: change.before.map(record),
-                after: change.after.map(record),
-                changed_later: change.changed_later,
-            })
-        });
-        Ok(KeyChanges::new(keys, source, last_checked_revision))
+        key_changes(self.0.backups.changed_keys(cluster, range, selection).await)
+    }
+
+    async fn kubernetes_objects(
+        &self,
+        cluster: &ClusterId,
+        scope: &quorate_domain::keys::kubernetes::Scope,
+        from: Option<u64>,
+        earlier: Option<&EarlierState>,
+    ) -> Result<KeyChanges, CallError> {
+        key_changes(self.0.backups.kubernetes_objects(cluster, scope, from, earlier).await)
     }
 
     async fn earlier_backups(&self, cluster: &ClusterId, from: u64) -> Result<Vec<EarlierState>, CallError> {

@@ -35,6 +35,8 @@ pub(super) enum Redaction {
     None,
     /// The planner adds these warnings to any kind.
     PatroniWarnings,
+    /// The plan names only keys in its own ranges, but the output can name them too.
+    LogText,
     AllText,
 }
 
@@ -49,7 +51,8 @@ impl Redaction {
         };
         match kind {
             _ if !is_restricted => Self::None,
-            // The log of a bulk key operation has only counts, and its plan names only keys in its own ranges.
+            Some(Kind::UndoChanges) => Self::LogText,
+            // The log of another bulk key operation has only counts, and its plan names only keys in its own ranges.
             Some(kind) if kind.properties().changes_keys || KINDS_WITHOUT_KEYS.contains(&kind) => Self::PatroniWarnings,
             _ => Self::AllText,
         }
@@ -60,7 +63,7 @@ impl Redaction {
     }
 
     pub(super) fn hides_text(self) -> bool {
-        self == Self::AllText
+        matches!(self, Self::LogText | Self::AllText)
     }
 
     pub(super) fn text(self, text: &str) -> String {
@@ -96,7 +99,7 @@ impl Redaction {
     pub(super) fn hide_in_plan(self, plan: &mut PlanView) {
         match self {
             Self::None => {}
-            Self::PatroniWarnings => {
+            Self::PatroniWarnings | Self::LogText => {
                 let about_patroni = plan.warnings.iter_mut().filter(|warning| warning.contains("Patroni"));
                 about_patroni.for_each(|warning| *warning = PATRONI_NOTICE.into());
                 plan.warnings.dedup();

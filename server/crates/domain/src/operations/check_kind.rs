@@ -122,6 +122,12 @@ checks! {
         WIDER_ACCESS = listed(&[Kind::RevertChange], "Accept the wider access");
     EarlierBackup = "earlier_backup", "earlier backup",
         EARLIER_BACKUP = listed(&[Kind::UndoChanges], "Use this earlier backup");
+    ObjectConflict = "object_conflict", "object conflict",
+        OBJECT_CONFLICT = listed(&[Kind::UndoChanges], "Restore without these objects");
+    EncryptionKey = "encryption_key", "encryption key",
+        RETIRED_KEY = listed(&[Kind::UndoChanges], "The API servers can decrypt these objects");
+    Recreated = "recreated", "recreated objects",
+        RECREATED = for_warning(&[Kind::UndoChanges], "replace_recreated", "Replace the recreated objects");
     CaKey = "ca_key", "CA key",
         LOST_CA_KEY = listed(&[Kind::UninstallCluster], CredentialLoss::CaKey.label());
     RootLogin = "root_login", "root login",

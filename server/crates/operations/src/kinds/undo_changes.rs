@@ -1,6 +1,8 @@
 //! Reverts the changes of a range of revisions in the live cluster. Keys that changed later are skipped. Deleted keys
 //! can also come from an earlier state, if no backup has the range.
 
+mod kubernetes;
+
 use crate::error::{CallError, PlanError};
 use crate::plan::effect::{ClusterTarget, KeysCall};
 use crate::plan::{Plan, Warning};
@@ -106,7 +108,15 @@ impl UndoPreview {
 
 pub(super) async fn plan(planner: &Planner, params: UndoChangesParams) -> Result<Plan, PlanError> {
     let record = load_record(planner, &params.cluster).await?;
+    if let Some(scope) = params.scope() {
+        return Box::pin(kubernetes::plan(planner, &record, params, scope)).await;
+    }
+
     let range = params.range();
+    if params.from_revision.is_none() || params.to_revision.is_none() {
+        let field = if params.from_revision.is_none() { "from_revision" } else { "to_revision" };
+        return Err(PlanError::field(field, "Enter both ends of the range, or set `namespace` or `crd`"));
+    }
     if !(1..=range.to_revision.0).contains(&range.from_revision.0) {
         return Err(PlanError::field("from_revision", "Enter a revision from 1 to `to_revision`"));
     }

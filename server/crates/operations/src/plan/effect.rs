@@ -21,7 +21,7 @@ pub use cluster_update::{ClusterUpdate, RestoredData};
 pub use host_state::HostState;
 pub use host_task::HostCleanup;
 pub(crate) use keys::describe_prefix;
-pub use keys::{KeyFileRef, KeysCall};
+pub use keys::{KeyFileRef, KeysCall, ObjectSelection};
 pub(crate) use member::LEARNER_PROMOTION_BUG;
 pub use member::{MemberCall, MemberRef};
 pub use pki::{CredentialFiles, Issuer, PkiWork};

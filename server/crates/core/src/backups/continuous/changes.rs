@@ -10,9 +10,12 @@ use crate::permit::{Permit, act};
 use quorate_domain::backups::continuous::{ChangeRange, ChangeSummary, EarlierState, KeySelection, earlier_backups};
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::ids::TimelineId;
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
+use quorate_domain::keys::kubernetes::Scope;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, Problem, SnapshotId};
+use quorate_keys::kubernetes::restore::key_filter;
 use quorate_revision_log::{ChangedKey, ChangedKeys, History};
 use quorate_store::SnapshotFilter;
 use std::io;
@@ -94,6 +97,32 @@ impl Backups {
 
         let extent = if is_earlier { Extent::Earlier } else { Extent::All };
         let (keys, source) = self.read_history(cluster, range, extent, read).await?;
+        Ok((keys, self.describe_source(cluster, &source).await?))
+    }
+
+    /// Returns the keys that a restore of `scope` can need: from `earlier`, or else exactly as they were before `from`.
+    pub(crate) async fn kubernetes_objects(
+        &self,
+        cluster: &ClusterId,
+        scope: &Scope,
+        from: Option<u64>,
+        earlier: Option<&EarlierState>,
+    ) -> Result<(ChangedKeys, String), CoreError> {
+        let (from, timeline, snapshot) = match earlier {
+            Some(EarlierState::Snapshot(id)) => (None, None, Some(id.clone())),
+            Some(EarlierState::Log(timeline)) => (from, Some(timeline.clone()), None),
+            Some(EarlierState::Cluster) | None => (from, None, None),
+        };
+        let from = JsonU64(from.unwrap_or(i64::MAX.cast_unsigned()));
+        let range = ChangeRange { from_revision: from, to_revision: from, prefix: None, timeline, snapshot };
+
+        let (rows, filter, is_earlier) = (self.scratch_file()?, key_filter(scope), earlier.is_some());
+        let read = move |history: &mut History, last: u64| {
+            let from = if is_earlier { last.max(history.oldest_revision()) + 1 } else { from.0 };
+            history.changed_keys(KeySelection::Earlier, (from, from), last, rows, filter)
+        };
+        let extent = if is_earlier { Extent::Earlier } else { Extent::FromBase };
+        let (keys, source) = self.read_history(cluster, &range, extent, read).await?;
         Ok((keys, self.describe_source(cluster, &source).await?))
     }
 

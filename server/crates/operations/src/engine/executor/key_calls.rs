@@ -6,6 +6,7 @@
 
 mod batch;
 mod file;
+mod kubernetes;
 mod revert;
 mod send;
 mod tally;
@@ -68,6 +69,9 @@ impl StepExecutor {
             }
             KeysCall::Revert => run.revert().await,
             KeysCall::UndoRevert => run.undo_revert().await,
+            KeysCall::SaveObjects(selection) => Box::pin(run.save_objects(selection)).await,
+            KeysCall::RestoreObjects(selection) => Box::pin(run.restore_objects(selection)).await,
+            KeysCall::UndoRestoreObjects(scope) => Box::pin(run.undo_restore_objects(scope)).await,
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState};
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::kubernetes::Scope;
 use quorate_domain::keys::{ImportMode, Key};
 use quorate_domain::{KeyFileId, OperationId};
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,17 @@ impl KeyFileRef {
             Self::Backup => "the saved keys".into(),
         }
     }
+}
+
+/// A Kubernetes namespace or CRD to restore, and the source of its objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectSelection {
+    pub scope: Scope,
+    /// The revision at which the deletion began, if it is known.
+    pub from_revision: Option<JsonU64>,
+    /// `None` for any source that has the revision before the deletion.
+    pub earlier: Option<EarlierState>,
+    pub replace_recreated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +121,12 @@ pub enum KeysCall {
     Revert,
     /// Rolls back `Revert` for the keys that have not changed since.
     UndoRevert,
+    /// Saves the objects to restore (`Copied`), and the current values of their keys (`Backup`).
+    SaveObjects(ObjectSelection),
+    /// Writes the objects of `SaveObjects`, and fails unless they stay.
+    RestoreObjects(ObjectSelection),
+    /// Rolls back `RestoreObjects` for the objects that have not changed since.
+    UndoRestoreObjects(Scope),
 }
 
 impl KeysCall {
@@ -154,11 +172,7 @@ impl KeysCall {
                 "get {} from before revision {} from {}, and save the missing keys to an encrypted file on the console{}",
                 describe_prefix(&range.prefix.clone().unwrap_or_default()),
                 range.from_revision,
-                match earlier {
-                    EarlierState::Cluster => "etcd's history".to_owned(),
-                    EarlierState::Log(timeline) => format!("the continuous backup (timeline {timeline})"),
-                    EarlierState::Snapshot(id) => format!("snapshot {id}"),
-                },
+                describe_earlier_state(earlier),
                 if *include_leased { "" } else { "; skip leased keys" },
             ),
             Self::SaveChanges { range, include_leased, only_deleted, earlier: None } => format!(
@@ -177,10 +191,33 @@ impl KeysCall {
                 "del the recreated keys and put the saved values, except keys that changed after they were reverted"
                     .into()
             }
+            Self::SaveObjects(ObjectSelection { scope, from_revision, earlier, .. }) => format!(
+                "get the {scope} and its objects from {}, and save them to encrypted files on the console",
+                earlier.as_ref().map_or_else(
+                    || format!("before revision {}", from_revision.unwrap_or_default()),
+                    describe_earlier_state
+                ),
+            ),
+            Self::RestoreObjects(ObjectSelection { scope, replace_recreated, .. }) => format!(
+                "put the {scope}, wait until its deletions stop, put its objects with owners first, and watch them; {} \
+                 recreated objects",
+                if *replace_recreated { "replace" } else { "keep" }
+            ),
+            Self::UndoRestoreObjects(scope) => {
+                format!("del the restored objects of the {scope} and put the saved values, except changed objects")
+            }
             Self::Restore => {
                 "put the saved keys that are missing, with their leases; skip keys whose lease has expired".into()
             }
         }
+    }
+}
+
+fn describe_earlier_state(state: &EarlierState) -> String {
+    match state {
+        EarlierState::Cluster => "etcd's history".to_owned(),
+        EarlierState::Log(timeline) => format!("the continuous backup (timeline {timeline})"),
+        EarlierState::Snapshot(id) => format!("snapshot {id}"),
     }
 }
 

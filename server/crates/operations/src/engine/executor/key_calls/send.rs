@@ -155,7 +155,7 @@ impl BulkRun<'_> {
         }
     }
 
-    async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), CallError> {
+    pub(super) async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), CallError> {
         if attempt >= MAX_ATTEMPTS
             || !(error.is_transient() || error.may_have_been_applied() || error.is_lease_not_found())
         {
@@ -171,7 +171,7 @@ impl BulkRun<'_> {
     }
 
     /// Returns the cached client, or connects to a responding member.
-    async fn connect(&mut self) -> Result<MemberClient, CallError> {
+    pub(super) async fn connect(&mut self) -> Result<MemberClient, CallError> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
         }

@@ -1,0 +1,94 @@
+//! Reads a deleted Kubernetes namespace or CRD from a source, and the live objects that it is compared with.
+
+use super::bulk::PROBE_TIMEOUT;
+use crate::error::CallError;
+use crate::plan::effect::{ClusterTarget, ObjectSelection};
+use crate::planner::Planner;
+use quorate_domain::ClusterId;
+use quorate_domain::keys::kubernetes::Scope;
+use quorate_keys::kubernetes::restore::read::{ReadError, State};
+use quorate_keys::kubernetes::restore::{Comparison, Object, Outcome, Rules};
+
+impl From<ReadError> for CallError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Etcd(error) => error.into(),
+            error => error.to_string().into(),
+        }
+    }
+}
+
+pub(crate) struct FoundObjects {
+    pub earlier: State,
+    pub live: State,
+    pub source: String,
+    pub is_terminating: bool,
+    rules: Rules,
+}
+
+impl FoundObjects {
+    pub fn outcomes(&self, scope: &Scope) -> Vec<(&Object, Outcome)> {
+        Comparison::new(scope, &self.live.objects, self.rules.clone()).outcomes(&self.earlier.objects)
+    }
+}
+
+fn require_intact(scope: &Scope, state: State, source: String) -> Result<(State, String), CallError> {
+    match state.objects.get(&scope.key()) {
+        Some(own) if !own.is_marked() => Ok((state, source)),
+        Some(_) => Err(format!("in {source}, the {scope} is already being deleted").into()),
+        None => Err(format!("in {source}, the {scope} does not exist").into()),
+    }
+}
+
+#[quorate_macros::boxed_futures]
+impl Planner {
+    pub(crate) async fn find_objects(
+        &self,
+        id: &ClusterId,
+        cluster: &ClusterTarget,
+        selection: &ObjectSelection,
+    ) -> Result<FoundObjects, CallError> {
+        let (client, scope) = (self.any_voter_client(cluster, PROBE_TIMEOUT).await?, &selection.scope);
+        let from = selection.from_revision.map(|from| from.0);
+
+        let history = match from.filter(|_| selection.earlier.is_none()) {
+            Some(from) => match State::read(&client, scope, from - 1, None).await {
+                Err(ReadError::Etcd(error)) if error.is_compacted() => None,
+                state => Some((state?, "etcd's own history".to_owned())),
+            },
+            None => None,
+        };
+        let (state, source) = match history {
+            Some(found) => found,
+            None => self.read_backup(id, selection).await?,
+        };
+        let (mut earlier, source) = require_intact(scope, state, source)?;
+
+        let mut live = State::read(&client, scope, 0, None).await?;
+        live.add_surroundings(&client, scope, &earlier.objects).await?;
+
+        let mut rules = Rules {
+            deleting: from.unwrap_or_default().max(earlier.revision + 1)..u64::MAX,
+            replace_before: if selection.replace_recreated { u64::MAX } else { 0 },
+            restoring_since: u64::MAX,
+        };
+        let is_terminating = Comparison::new(scope, &live.objects, rules.clone()).is_terminating(&earlier.objects);
+        if !is_terminating && live.objects.contains_key(&scope.key()) {
+            rules.deleting = 0..0;
+        }
+        Comparison::new(scope, &live.objects, rules.clone()).complete(&mut earlier.objects);
+        Ok(FoundObjects { earlier, live, source, is_terminating, rules })
+    }
+
+    async fn read_backup(&self, id: &ClusterId, selection: &ObjectSelection) -> Result<(State, String), CallError> {
+        let (scope, from) = (&selection.scope, selection.from_revision.map(|from| from.0));
+        let mut keys = self.snapshots.kubernetes_objects(id, scope, from, selection.earlier.as_ref()).await?;
+
+        let mut state = State::default();
+        state.revision = keys.last_checked_revision;
+        while let Some(batch) = keys.next_batch().await? {
+            batch.into_iter().filter_map(|change| change.before).try_for_each(|record| state.add(scope, record))?;
+        }
+        Ok((state, keys.source))
+    }
+}
