@@ -64,7 +64,7 @@ release: ## Prepare, check, tag and record the release VERSION; run it again to 
 release-check: ## Audit the dependencies, build the packages, and run the package and browser tests on them
 	exec end2end/setup/test.sh release-check "$$FILTER"
 
-bench: ## Run all benchmarks, or one with BENCH=name, and save the results in target/bench
+bench: ## Run all benchmarks, or one with BENCH=name (such as outage; CASES selects its cases), and save the results in target/bench
 	exec end2end/bench/bench.sh $(BENCH)
 
 build: ## Build the frontend and the quorate binary (BUILD=release: optimized build)

@@ -21,7 +21,7 @@ fi
 [[ " ${names[*]} " != *" space "* || -x /usr/bin/time ]] || apt_install time
 mkdir -p target/bench
 trap '[[ $("$LAB_SH" owner) != "$OWNER" ]] || lab "$OWNER" down' EXIT
-[[ " ${names[*]} " != *" static-pods "* ]] || end2end/setup/tools.sh static-pods
+[[ ! " ${names[*]} " =~ " "(static-pods|outage)" " ]] || end2end/setup/tools.sh static-pods
 failed=0
 for name in "${names[@]}"; do
   # Members that the previous benchmark left running would take CPU time from this one.

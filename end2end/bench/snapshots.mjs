@@ -1,29 +1,23 @@
-// snapshots: a large database into a local vault against `etcdctl snapshot save` to the same disk, its download against a real server of
-// static files, a restore in place of three members against the same by shell, and how long a rescue from one of three takes.
-// QUORATE_BENCH_MB is the database's size, QUORATE_BENCH_RESTORE_MB that of the restored one; PARTS=save,download,restore,rescue narrows it
-// (the first two need no hosts).
+// snapshots: a large database into a local vault against `etcdctl snapshot save` to the same disk, and its download against a real server of
+// static files. QUORATE_BENCH_MB is the database's size; PARTS=save,download narrows it.
 
-import { spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { get } from "node:http";
 import { tmpdir } from "node:os";
-import { median, report, withConsole } from "../lib/bench.mjs";
-import { Api, TOP, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
+import { median, report } from "../lib/bench.mjs";
+import { Api, addUser, createToken, newPassword, startConsole, until } from "../lib/console.mjs";
 import { etcdBinaries, run, startEtcd } from "../lib/etcd.mjs";
-import { MIRROR, addressOf, lab, labAsync } from "../lib/lab.mjs";
+import { MIRROR } from "../lib/lab.mjs";
 import { serveFolder } from "../lib/static.mjs";
 
 const MB = Number(process.env.QUORATE_BENCH_MB ?? 512);
-const RESTORE_MB = Number(process.env.QUORATE_BENCH_RESTORE_MB ?? Math.min(MB, 100));
 const ROUNDS = Number(process.env.ROUNDS ?? 5);
 /** A download takes half a second, give or take a fifth, and is wanted within a tenth: a few do not tell. */
 const DOWNLOADS = ROUNDS * 8;
-const PARTS = (process.env.PARTS ?? "save,download,restore,rescue").split(",");
-const HOSTS = [1, 2, 3];
+const PARTS = (process.env.PARTS ?? "save,download").split(",");
 /** Bytes of a value; etcd takes requests of 1.5 MiB, and its JSON gateway wants base64. */
 const VALUE = 512 * 1024;
-const BUMP = 1000;
 
 const status = (pid, line) => (Number(readFileSync(`/proc/${pid}/status`, "utf8").match(new RegExp(`${line}:\\s+(\\d+) kB`))[1]) * 1024) / 2 ** 20;
 
@@ -41,7 +35,7 @@ async function grown(pid, work) {
   return { result, peak, grew: peak - idle };
 }
 
-/** Writes values that do not compress until there are so many MiB; answers how many keys there are. */
+/** Writes values that do not compress until there are so many MiB. */
 async function fill(client, megabytes) {
   const many = Math.ceil((megabytes * 2 ** 20) / VALUE);
   const put = async (n) => {
@@ -53,7 +47,6 @@ async function fill(client, megabytes) {
   await Promise.all(Array.from({ length: 4 }, async () => {
     while (next < many) await put((next += 1) - 1);
   }));
-  return many;
 }
 
 /** Takes a snapshot and answers its row once it is good, and the seconds that took. */
@@ -176,88 +169,4 @@ async function downloading({ api, dataDir, token, pid, idle }, row) {
   ];
 }
 
-/** Runs an operation that waits for a person, who presses at once; seconds until it was verified, and in all without the wait. */
-async function pressed(api, kind, params) {
-  const begun = performance.now();
-  const id = await api.begin(kind, params);
-  const rests = (state) => until(`${kind} is ${state}`, 900, async () => {
-    const { summary } = await api.get(`/operations/${id}`);
-    if (summary.state === "stuck") throw new Error(`${summary.title}: ${summary.reason}`);
-    return summary.state === state && summary;
-  }, 50);
-  const waiting = await rests("waiting");
-  const verified = (waiting.updated_at - waiting.started_at) / 1000;
-  await api.post(`/operations/${id}/proceed`);
-  const done = await rests("done");
-  const fromPlan = (performance.now() - begun) / 1000;
-  const { log } = await api.get(`/operations/${id}`);
-  const let_in = log.find((entry) => entry.kind === "proceeded").at;
-  if (process.env.BENCH_LOG) console.log(log.map(({ at, kind, step }) => `${at - log[0].at} ms: ${kind} ${step ?? ""}`).join("\n"));
-  return { verified, fromPlan, whole: verified + (done.updated_at - let_in) / 1000 };
-}
-
-function byHand(name, ...args) {
-  const words = [`${TOP}end2end/lab/${name}`, ...args.map(String)];
-  const [program, ...rest] = process.getuid() === 0 ? words : ["sudo", "-n", "env", `LAB_DIR=${process.env.LAB_DIR}`, ...words];
-  const begun = performance.now();
-  const done = spawnSync(program, rest, { encoding: "utf8" });
-  if (done.status !== 0) throw new Error(`${words.join(" ")}: ${done.stderr}`);
-  return (performance.now() - begun) / 1000;
-}
-
-async function restoring() {
-  const [ours, whole, hand] = [[], [], []];
-  for (let round = 1; round <= ROUNDS; round += 1) {
-    lab(["wipe", ...HOSTS]);
-    const file = `${tmpdir()}/quorate-bench-restore.db`;
-    await withConsole(HOSTS, async ({ api, hosts }) => {
-      await api.install("bench", hosts);
-      const { id } = await api.healthy("bench", 3);
-      const keys = await fill(`http://${addressOf(1)}:2379`, RESTORE_MB);
-      const { row } = await taken(api, id);
-      await checked(api, row.id);
-      const took = await pressed(api, "restore_in_place", { cluster: id, snapshot: row.id, bump: { by: "revisions", number: String(BUMP) } });
-      ours.push(took.verified);
-      whole.push(took.whole);
-      await api.healthy("bench", 3, 60);
-      // What the restore saved is gone through afterwards: not while the shell has its turn.
-      for (const saved of await api.list(`/snapshots?cluster=${id}`)) await checked(api, saved.id);
-      // The same once more on the same hosts with the same snapshot, by shell.
-      run("curl", ["-fsS", "-o", file, "-H", `authorization: Bearer ${api.token}`, `${api.url}/api/v1/snapshots/${row.id}/file`]);
-      hand.push(byHand("restore-by-hand.sh", file, `by-hand-${round}`, BUMP, keys, HOSTS.join(" ")));
-    }).finally(() => rmSync(file, { force: true }));
-    console.log(`snapshots: restore ${round} of ${ROUNDS}: console ${ours.at(-1).toFixed(2)} s until verified, script ${hand.at(-1).toFixed(2)} s`);
-  }
-  return [
-    { name: `restore of ${RESTORE_MB} MiB until verified`, unit: "s", value: median(ours), samples: ROUNDS, baseline_name: "shell script", baseline: median(hand), ratio_goal: 0.7 },
-    { name: "restore until open to clients", unit: "s", value: median(whole), samples: ROUNDS, goal: 7 },
-  ];
-}
-
-async function rescuing() {
-  const took = [];
-  for (let round = 1; round <= ROUNDS; round += 1) {
-    lab(["wipe", ...HOSTS]);
-    const [, ...lost] = HOSTS;
-    await withConsole(HOSTS, async ({ api, hosts }) => {
-      await api.install("bench", hosts);
-      const { id } = await api.healthy("bench", 3);
-      await fill(`http://${addressOf(1)}:2379`, RESTORE_MB);
-      await labAsync(["kill", ...lost]);
-      try {
-        took.push((await pressed(api, "rescue_cluster", { cluster: id, unfenced: hosts.slice(1).map((host) => host.id) })).fromPlan);
-        await api.healthy("bench", 1, 60);
-      } finally {
-        await labAsync(["start", ...lost]);
-      }
-    });
-    console.log(`snapshots: quorum recovery ${round} of ${ROUNDS}: ${took.at(-1).toFixed(2)} s`);
-  }
-  return [{ name: `recovery of ${RESTORE_MB} MiB from 1 of 3, plan request to open`, unit: "s", value: median(took), samples: ROUNDS, goal: 10 }];
-}
-
-const rows = [];
-if (PARTS.includes("save") || PARTS.includes("download")) rows.push(...(await onLoopback()));
-if (PARTS.includes("restore")) rows.push(...(await restoring()));
-if (PARTS.includes("rescue")) rows.push(...(await rescuing()));
-report("snapshots", rows);
+report("snapshots", await onLoopback());

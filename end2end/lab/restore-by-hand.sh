@@ -1,12 +1,14 @@
 #!/bin/bash
 # restore-by-hand.sh SNAPSHOT TOKEN BUMP KEYS "MEMBERS.." : a restore in place by hand, over ssh as the sudo user ops, all members in parallel.
 # What there is is saved first, the snapshot is pushed and restored beside the data while the old cluster still serves, and only then all
-# members stop. Revisions go on by BUMP. It ends when all members answer with the same content, which has so many KEYS.
+# members stop. Revisions go on by BUMP. It ends when all members answer with the same content, which has so many KEYS under /data/.
+# Clients may write meanwhile. Each step prints its start and end in Unix milliseconds, and its name.
 set -euo pipefail
 cd "$(dirname "$0")"; eval "$(./lab.sh env)"
 snapshot=$1 token=$2 bump=$3 keys=$4; read -ra members <<<"$5"
 on() { local n=$1; shift; LAB_USER=ops ./lab.sh ssh "$n" sudo "$@"; }
 each() { local what=$1 pids=(); for n in "${members[@]}"; do "$what" "$n" & pids+=($!); done; for pid in "${pids[@]}"; do wait "$pid"; done; }
+step() { local from; from=$(date +%s%3N); each "$1"; echo "$from $(date +%s%3N) $1"; }
 cluster=; ends=
 for n in "${members[@]}"; do cluster+=",lab$n=http://10.77.0.1$n:2380" ends+=",http://10.77.0.1$n:2379"; done
 cluster=${cluster#,} ends=${ends#,}
@@ -39,20 +41,20 @@ stop_follower() { on "$1" bash -s <<<"etcdctl endpoint status | grep -qF ', true
 start() { on "$1" systemctl start etcd; until on "$1" etcdctl endpoint health >/dev/null 2>&1; do sleep 0.1; done; }
 count() {
   local found
-  found=$(on "$1" etcdctl get --prefix --count-only --write-out=fields --command-timeout=60s "''" | sed -n 's/^"Count" : //p')
+  found=$(on "$1" etcdctl get --prefix --count-only --write-out=fields --command-timeout=60s /data/ | sed -n 's/^"Count" : //p')
   [[ $found = "$keys" ]] || { echo "lab$1 has $found keys, not $keys" >&2; return 1; }
 }
-canary() { [[ $(on "$1" etcdctl get --print-value-only canary) = yes ]]; }
+canary() { [[ $(on "$1" etcdctl get --print-value-only --command-timeout=60s canary) = yes ]]; }
 
-each beside
-each stop_follower
-each stop
-each swap
-each start
+step beside
+step stop_follower
+step stop
+step swap
+step start
 first=${members[0]}
-hashes=$(on "$first" etcdctl --endpoints "$ends" endpoint hashkv --command-timeout=60s | cut -d, -f2 | sort -u)
+revision=$(on "$first" etcdctl --endpoints "$ends" put canary yes --write-out=fields --command-timeout=60s | sed -n 's/^"Revision" : //p')
+step canary
+hashes=$(on "$first" etcdctl --endpoints "$ends" endpoint hashkv --rev "$revision" --command-timeout=10m | cut -d, -f2 | sort -u)
 [[ $(wc -l <<<"$hashes") = 1 ]] || { echo "the members differ: $hashes" >&2; exit 1; }
-each count
-on "$first" etcdctl --endpoints "$ends" put canary yes >/dev/null
-each canary
-on "$first" etcdctl --endpoints "$ends" del canary >/dev/null
+step count
+on "$first" etcdctl --endpoints "$ends" del canary --command-timeout=60s >/dev/null
