@@ -361,7 +361,7 @@ impl StepExecutor {
             Condition::CanStop { cluster, member } => return Ok(self.check_can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision, snapshot } => {
                 if let Some(snapshot) = snapshot
-                    && Box::pin(self.has_hash_of(cluster, member, snapshot)).await == Some(true)
+                    && Box::pin(self.has_hash_of(location, cluster, member, snapshot)).await == Some(true)
                 {
                     self.print(location, format!("{member} has the key-value hash of the snapshot"));
                     return Ok(Ok(()));

@@ -165,6 +165,9 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
             let description = format!("fetch {} from backup storage{}", snapshot.name, change.unwrap_or_default());
             EffectView::Record { description }
         }
+        SnapshotWork::Hash { snapshot, .. } => {
+            EffectView::Record { description: format!("calculate the key-value hash of {}", snapshot.name) }
+        }
         SnapshotWork::Upload { snapshot, path, .. } => EffectView::Run {
             host,
             command: format!("# the console uploads {} (SHA-256 {}) to {path}", snapshot.name, snapshot.sha256),

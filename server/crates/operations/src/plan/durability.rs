@@ -63,7 +63,11 @@ fn named_paths(effect: &Effect) -> Option<Vec<&str>> {
         | Effect::Notice { .. }
         | Effect::DeleteStored { .. }
         | Effect::Snapshot(
-            SnapshotWork::Save { .. } | SnapshotWork::SaveFenced(_) | SnapshotWork::Fetch(_) | SnapshotWork::Release(_),
+            SnapshotWork::Save { .. }
+            | SnapshotWork::SaveFenced(_)
+            | SnapshotWork::Fetch(_)
+            | SnapshotWork::Hash { .. }
+            | SnapshotWork::Release(_),
         )
         | Effect::Pki(
             PkiWork::CreateCa { .. }

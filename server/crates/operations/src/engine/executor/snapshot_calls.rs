@@ -4,6 +4,7 @@
 //! snapshot once, however many hosts need it.
 
 use super::StepExecutor;
+use super::restored_hash::{self, History};
 use crate::error::{CallError, OperationError};
 use crate::inspection::survivor::{self, DataDirState};
 use crate::plan::effect::{ClusterTarget, FencedData, LaneLocation, SnapshotRef, SnapshotWork};
@@ -54,6 +55,12 @@ impl StepExecutor {
             }
             SnapshotWork::SaveFenced(data) => Box::pin(self.save_fenced(location, data)).await,
             SnapshotWork::Fetch(snapshot) => self.fetch(snapshot).await.map(drop),
+            SnapshotWork::Hash { snapshot, revision } => {
+                // Without a result, the members' keys are read instead.
+                let history = History { compact_revision: revision.0, revision: revision.0 };
+                self.expected_hash(location, snapshot, history).await;
+                Ok(())
+            }
             SnapshotWork::Upload { snapshot, path, is_volatile } => {
                 let local = self.fetch(snapshot).await?;
                 self.upload(location, &local, path, !is_volatile).await?;
@@ -76,12 +83,16 @@ impl StepExecutor {
             SnapshotWork::RaiseRaftIndex { snap_dir, wal_dir, index } => {
                 Box::pin(self.raise_raft_index(location, snap_dir, wal_dir, index.0)).await
             }
-            SnapshotWork::Release(snapshot) => match tokio::fs::remove_file(self.fetched_path(snapshot)).await {
-                Err(error) if error.kind() != ErrorKind::NotFound => Err(OperationError::Verify(format!(
-                    "Cannot delete the console's temporary copy of the snapshot: {error}"
-                ))),
-                _ => Ok(()),
-            },
+            SnapshotWork::Release(snapshot) => {
+                let path = self.fetched_path(snapshot);
+                let _ = tokio::fs::remove_file(restored_hash::cache_path(&path)).await;
+                match tokio::fs::remove_file(path).await {
+                    Err(error) if error.kind() != ErrorKind::NotFound => Err(OperationError::Verify(format!(
+                        "Cannot delete the console's temporary copy of the snapshot: {error}"
+                    ))),
+                    _ => Ok(()),
+                }
+            }
         }
     }
 
@@ -214,15 +225,25 @@ impl StepExecutor {
 
     pub(super) async fn has_hash_of(
         &self,
+        location: &LaneLocation,
         cluster: &ClusterTarget,
         member: &str,
         snapshot: &SnapshotRef,
     ) -> Option<bool> {
-        let (path, reported) = (self.fetched_path(snapshot), self.hash_of(cluster, member, None).await?);
-        tokio::task::spawn_blocking(move || super::restored_hash::matches(std::fs::File::open(path)?, reported))
-            .await
-            .ok()?
-            .ok()
+        let reported = self.hash_of(cluster, member, None).await?;
+        let history = History { compact_revision: reported.compact_revision.0, revision: reported.revision.0 };
+        Some(self.expected_hash(location, snapshot, history).await? == reported.hash)
+    }
+
+    /// The hash of a member that has the keys of the fetched snapshot. Parallel lanes share one calculation.
+    async fn expected_hash(&self, location: &LaneLocation, snapshot: &SnapshotRef, history: History) -> Option<u32> {
+        let (path, _guard) = (self.fetched_path(snapshot), self.lock_scratch_files().await);
+        if let Some(hash) = restored_hash::cached(&path, history) {
+            return Some(hash);
+        }
+
+        self.print(location, format!("calculating the key-value hash of {}", snapshot.name));
+        tokio::task::spawn_blocking(move || restored_hash::calculate_and_cache(&path, history)).await.ok()?.ok()
     }
 
     /// Checks that a member's keys at `revision` match a snapshot. The error describes the difference.

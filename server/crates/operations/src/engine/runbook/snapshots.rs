@@ -72,7 +72,7 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
             remote_command_from_args(login, &["/bin/sh", "-c", HAS_ONE_RAFT_SNAPSHOT_SCRIPT, "sh", snap_dir]),
             quote(PARTLY_RAISED_MESSAGE),
         ),
-        SnapshotWork::Release(_) => ":".to_owned(),
+        SnapshotWork::Hash { .. } | SnapshotWork::Release(_) => ":".to_owned(),
     }
 }
 

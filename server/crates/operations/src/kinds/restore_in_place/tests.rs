@@ -35,6 +35,13 @@ pub(crate) fn inspection(n: u8) -> HostInspection {
 }
 
 fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Snapshot)) -> Plan {
+    plan_with_params(|_| {}, change)
+}
+
+fn plan_with_params(
+    change_params: impl FnOnce(&mut RestoreInPlaceParams),
+    change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Snapshot),
+) -> Plan {
     let context = sample::context(3, &[]);
     let record = context.record;
     let member_host = |(n, m): (u8, &ClusterMemberRecord)| MemberHost {
@@ -47,7 +54,7 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
     let mut live = LiveStatus { responding_voters, revision: Some(JsonU64(1500)), observation: context.observation };
     let mut snapshot = restoring::tests::sample();
     change(&mut member_hosts, &mut live, &mut snapshot);
-    let params = RestoreInPlaceParams {
+    let mut params = RestoreInPlaceParams {
         cluster: record.id.clone(),
         snapshot: Some(snapshot.id.clone()),
         loss: None,
@@ -58,6 +65,7 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
         discard_v2_keys: false,
         token: "20261125-ab12cd34".into(),
     };
+    change_params(&mut params);
     build_plan(&record, &params, (&snapshot, None), &live, &RestoreHistory::default(), &member_hosts, &[])
         .expect("a plan")
 }
@@ -163,6 +171,15 @@ fn restored_keys_are_verified_at_the_revision_that_the_restored_cluster_starts_w
     let unknown = plan_with(|_, _, snapshot| snapshot.revision = None);
     let content = serde_json::to_string(lanes(&unknown, "content")).expect("json");
     assert!(!content.contains("revision"), "the current revision is checked: {content}");
+}
+
+#[test]
+fn expected_hash_is_calculated_before_the_outage_if_the_revision_is_bumped() {
+    let fetch = |plan: &Plan| serde_json::to_string(lanes(plan, "fetch")).expect("json");
+    let bumped = fetch(&sample_plan());
+    assert!(bumped.contains("\"hash\"") && bumped.contains("\"revision\":\"1001000\""), "{bumped}");
+    let not_bumped = fetch(&plan_with_params(|params| params.bump = RevisionBump::Disabled, |_, _, _| {}));
+    assert!(!not_bumped.contains("\"hash\""), "{not_bumped}");
 }
 
 #[test]

@@ -99,6 +99,9 @@ pub enum SnapshotWork {
     SaveFenced(FencedData),
     /// Downloads a snapshot from backup storage to a local file on the console.
     Fetch(SnapshotRef),
+    /// Calculates the key-value hash of the fetched snapshot after a bump to `revision`, so that
+    /// [`super::Condition::ContentIs`] need not calculate it during the outage.
+    Hash { snapshot: SnapshotRef, revision: JsonU64 },
     /// Uploads the fetched snapshot to the lane's host.
     #[serde(rename = "bring")]
     Upload {

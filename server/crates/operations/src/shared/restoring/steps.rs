@@ -169,10 +169,15 @@ impl RestorePlanBuilder<'_> {
         let snapshot_work = |snapshot_work: fn(SnapshotRef) -> SnapshotWork| {
             vec![Effect::Snapshot(snapshot_work(snapshot.clone())).into()]
         };
-        let actions = ReversibleActions {
+        let mut actions = ReversibleActions {
             actions: snapshot_work(SnapshotWork::Fetch),
             undo: snapshot_work(SnapshotWork::Release),
         };
+        // The hash depends on the compact revision, which only a bump makes known in advance.
+        if let Some(revision) = self.revision.filter(|_| self.members.iter().any(|restore| restore.spec.bump.is_some()))
+        {
+            actions.actions.push(Effect::Snapshot(SnapshotWork::Hash { snapshot: snapshot.clone(), revision }).into());
+        }
         Step::new("fetch", "Fetch the snapshot from backup storage", vec![Lane::new(self.target.location(), actions)])
     }
 
