@@ -102,9 +102,14 @@ pub trait ServiceManager: Send + Sync {
         ReversibleActions::default()
     }
 
+    /// Starts the control plane again without waiting.
+    fn release_control_plane(&self) -> Vec<Action> {
+        Vec::new()
+    }
+
     /// Starts the control plane again and waits until it is ready.
     fn start_control_plane(&self) -> Vec<Action> {
-        Vec::new()
+        [self.release_control_plane(), self.wait_for_api_server()].concat()
     }
 
     /// Waits until the host's API server is ready.

@@ -6,7 +6,7 @@ use crate::plan::config::MemberConfig;
 use crate::plan::config::settings::wal_dir;
 use crate::shared::membership::sample;
 use crate::shared::restoring::inspect::HostInspection;
-use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::clusters::{ClusterMemberRecord, Manager};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 
@@ -180,6 +180,23 @@ fn expected_hash_is_calculated_before_the_outage_if_the_revision_is_bumped() {
     assert!(bumped.contains("\"hash\"") && bumped.contains("\"revision\":\"1001000\""), "{bumped}");
     let not_bumped = fetch(&plan_with_params(|params| params.bump = RevisionBump::Disabled, |_, _, _| {}));
     assert!(!not_bumped.contains("\"hash\""), "{not_bumped}");
+}
+
+#[test]
+fn each_control_plane_starts_as_soon_as_its_own_member_is_open() {
+    use crate::plan::service::ServiceManager;
+    use crate::plan::service::static_pod::{MANIFEST, StaticPod};
+
+    let plan = plan_with(|member_hosts, _, _| {
+        for layout in member_hosts.iter_mut().map(|member_host| &mut member_host.member.layout) {
+            (layout.manager, layout.conf) = (Some(Manager::StaticPod), MANIFEST.into());
+        }
+    });
+    for key in ["open_lab1", "open_lab2", "open_lab3"] {
+        assert_eq!(lanes(&plan, key)[0].actions.last(), StaticPod.release_control_plane().first(), "{key}");
+    }
+    let waits = lanes(&plan, "control_plane");
+    assert!(waits.len() == 3 && waits.iter().all(|lane| lane.actions == StaticPod.wait_for_api_server()));
 }
 
 #[test]

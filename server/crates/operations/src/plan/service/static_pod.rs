@@ -97,8 +97,8 @@ impl ServiceManager for StaticPod {
         ReversibleActions { actions: vec![run(&["hold-clients", token]).into()], undo }
     }
 
-    fn start_control_plane(&self) -> Vec<Action> {
-        [vec![Action::from(run(&["release-clients"]))], self.wait_for_api_server()].concat()
+    fn release_control_plane(&self) -> Vec<Action> {
+        vec![run(&["release-clients"]).into()]
     }
 
     fn wait_for_api_server(&self) -> Vec<Action> {

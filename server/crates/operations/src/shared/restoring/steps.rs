@@ -230,7 +230,8 @@ impl RestorePlanBuilder<'_> {
         )
     }
 
-    /// Opens the members to clients in a rolling restart. The first step waits for the user's confirmation.
+    /// Opens the members to clients in a rolling restart. The first step waits for the user's confirmation, and ends the
+    /// outage. A restart of all members at once would add an election and etcd's wait for the hashes of its peers.
     pub fn open_to_clients_steps(&self) -> Vec<Step> {
         let open = |(i, restore): (usize, &MemberRestore<'_>)| {
             let name = &restore.member_host.member.name;
@@ -253,14 +254,15 @@ impl RestorePlanBuilder<'_> {
             }
             actions.push(restore.service().restart_closed());
             actions.push(membership::wait_for_agreement(&self.partly_open_target(i + 1), &[]));
+            actions.extend(restore.service().release_control_plane());
             let lane = restore.lane(ReversibleActions { actions, undo: Vec::new() });
             let step = Step::new(format!("open_{name}"), format!("Open {name} to clients"), vec![lane])
                 .with_role(StepRole::Open);
             if i == 0 { step.with_confirmation(self.confirmation()) } else { step }
         };
         let mut control_plane_step =
-            self.step_per_member("control_plane", "Start the Kubernetes control plane", |restore| {
-                restore.lane(ReversibleActions { actions: restore.service().start_control_plane(), undo: Vec::new() })
+            self.step_per_member("control_plane", "Wait for the Kubernetes API servers", |restore| {
+                restore.lane(ReversibleActions { actions: restore.service().wait_for_api_server(), undo: Vec::new() })
             });
         control_plane_step.lanes.retain(|lane| !lane.actions.is_empty());
         self.members
