@@ -6,7 +6,7 @@ use super::restore_fields::{BumpFields, SnapshotPicker, UserFields, data_loss_me
 use crate::components::RequestTask;
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
-use crate::components::forms::Field;
+use crate::components::forms::{CheckBox, Field};
 use crate::data::{BoxedView, PageData, memo};
 use crate::live::LiveStore;
 use crate::pages::{load_page, not_found_error, path_id};
@@ -57,6 +57,7 @@ fn wizard(view: ClusterView, picker: SnapshotPicker) -> AnyView {
         picker,
         bump: BumpFields::new(),
         users: UserFields::default(),
+        open_when_verified: RwSignal::new(false),
         token: RwSignal::new(String::new()),
         task: RequestTask::new(),
         plan: RwSignal::new(None),
@@ -71,6 +72,7 @@ struct RestoreForm {
     picker: SnapshotPicker,
     bump: BumpFields,
     users: UserFields,
+    open_when_verified: RwSignal<bool>,
     token: RwSignal<String>,
     task: RequestTask,
     plan: RwSignal<Option<PlanView>>,
@@ -102,6 +104,7 @@ impl RestoreForm {
                 snapshot_users: self.users.snapshot_users.get_untracked(),
                 disable_authentication: self.users.disable_authentication.get_untracked(),
                 discard_v2_keys: false,
+                open_when_verified: self.open_when_verified.get_untracked(),
                 token,
             },
         )
@@ -111,7 +114,7 @@ impl RestoreForm {
         let submit = move || request_plan(self.task, self.request(), self.plan);
         let heading = format!("Snapshot to restore to {}", view.name);
         let outage = format!(
-            "{}, and {} is unavailable until you open it to clients.",
+            "{}, and {} is unavailable until it opens to clients.",
             all_members_stop_text(view.members.len()),
             view.name
         );
@@ -124,6 +127,11 @@ impl RestoreForm {
                 <h2>{heading}</h2>
                 {self.picker.view(self.task)}
                 {self.data_loss_note(view)}
+            </section>
+            <section class="panel" aria-label="End of the outage">
+                <h2>"End of the outage"</h2>
+                <CheckBox label="Open to clients as soon as the data is verified" name="open_when_verified" value=self.open_when_verified/>
+                <p class="muted">"Otherwise, clients wait for your confirmation, and you can roll back until then."</p>
             </section>
             {self.bump.view(self.task)}
             {self.users.view()}

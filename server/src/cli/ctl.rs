@@ -125,6 +125,9 @@ enum CtlCommand {
         /// Name or ID of the snapshot, or `latest` for the newest usable snapshot taken from a member
         /// [default after a loss of data: the newest good data, from a snapshot or the continuous backup]
         snapshot: Option<String>,
+        /// Open the cluster to clients as soon as all members match the snapshot, instead of waiting for a confirmation
+        #[arg(long)]
+        open_when_verified: bool,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -290,8 +293,10 @@ impl CtlCommand {
                 (kind, params.unwrap_or_else(|| json!({"cluster": cluster})), change)
             }
             Self::Member(command) => command.request(client).await?,
-            Self::Restore { cluster, snapshot, change } => {
-                (OperationKind::RestoreInPlace, json!({"cluster": cluster, "snapshot": snapshot}), change)
+            Self::Restore { cluster, snapshot, open_when_verified, change } => {
+                let params =
+                    json!({"cluster": cluster, "snapshot": snapshot, "open_when_verified": open_when_verified});
+                (OperationKind::RestoreInPlace, params, change)
             }
             Self::Revert { cluster, members, change } => {
                 (OperationKind::RevertChange, json!({"cluster": cluster, "members": members}), change)

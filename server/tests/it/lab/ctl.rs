@@ -52,4 +52,8 @@ async fn soak_ctl_member_restart_inventory_and_restore_commands_work_on_a_real_c
     assert_contains_all(&ctl.run(5, "status demo").await.1, &["The unfinished operation op-"]);
     ctl.run(2, "operation continue demo").await;
     assert_eq!(ctl.json(0, "operation continue demo --yes").await["state"], "done");
+
+    cluster.wait_healthy(2).await;
+    let verified = cluster.take_verified_snapshot_id().await;
+    assert_eq!(ctl.json(0, &format!("restore demo {verified} --open-when-verified --yes")).await["state"], "done");
 }

@@ -100,6 +100,47 @@ async fn resumed_restore_waits_for_a_member_that_starts_after_the_console() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn soak_restore_opens_without_a_confirmation_unless_a_staged_file_has_changed() {
+    let mut cluster = LabCluster::with_members(3).await;
+    let mut params = cluster.prepare_restore().await;
+    params["open_when_verified"] = json!(true);
+    let plan = cluster.plan("restore_in_place", params.clone()).await;
+    let step = |key: &str| plan["steps"].items().position(|step| step["key"] == key).expect(key);
+
+    // Each step logs two entries, so the console aborts when the data is staged and the old cluster still runs.
+    cluster.env.app.restart_with_abort(2 * step("hold") + 1).await;
+    cluster.env.post_allowing_crash("/operations", &start_request_body("restore_in_place", &plan)).await;
+    cluster.env.app.wait_for_exit(TIMEOUT).await;
+    let change_value = "cd /var/lib/etcd/.restore-*/member/snap && offsets=$(grep -abo value-3 db) && \
+                        for at in $offsets; do printf X | dd of=db bs=1 seek=${at%:*} conv=notrunc || exit; done";
+    cluster.exec(1, change_value).await;
+    cluster.env.app.launch_without_abort().await;
+
+    let app = &cluster.env.app;
+    let operation = text(&app.get("/operations").await[0]["id"]);
+    let paused = app.wait_and_assert_state(&operation, "stuck").await;
+    assert_eq!(paused["steps"][step("content")], "failed", "{}", paused["summary"]);
+    for index in 0..3 {
+        let get = format!("etcdctl --command-timeout=1s --endpoints={}:2379 get app/3", cluster.host(index).address);
+        let output = cluster.env.lab.try_exec(cluster.host((index + 1) % 3), &get).await;
+        assert!(!output.status.success(), "member {index} serves clients");
+    }
+    app.roll_back(&operation).await;
+    cluster.wait_healthy(3).await;
+    assert_eq!(cluster.exec(1, "etcdctl get later --print-value-only").await, "written-after-the-snapshot\n");
+
+    let operation = app.start_operation("restore_in_place", params).await;
+    let done = app.wait_done(&operation, TIMEOUT).await;
+    cluster.assert_restored().await;
+    let steps_that_print = |words: &str| {
+        let lines = done["output"].items().filter(|line| text(&line["text"]).contains(words));
+        Vec::from_iter(lines.map(|line| line["step"].clone()))
+    };
+    assert_eq!(steps_that_print("calculating the key-value hash"), [step("fetch")], "the outage has no calculation");
+    assert_eq!(steps_that_print("has the key-value hash"), [step("content"); 3], "no keys are read");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn soak_plans_that_would_break_patroni_or_kubernetes_need_an_acceptance() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let snapshot = cluster.take_verified_snapshot_id().await;

@@ -80,6 +80,10 @@ pub struct RestoreInPlaceParams {
     /// Discard the keys of the v2 store. By default, the cluster keeps its current ones, or else a check fails.
     #[serde(default)]
     pub discard_v2_keys: bool,
+    /// Open the cluster to clients as soon as all members match the snapshot, which must be verified. By default, the
+    /// operation waits for a confirmation, and can be rolled back until then.
+    #[serde(default)]
+    pub open_when_verified: bool,
     /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
     #[serde(default)]
     pub token: String,

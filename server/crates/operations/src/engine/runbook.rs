@@ -10,7 +10,7 @@ use crate::plan::service;
 use crate::plan::service::container::ContainerService;
 use crate::plan::shell::{command_line, quote};
 use crate::plan::steps::files::Ownership;
-use crate::plan::{Lane, Login, Plan, Step};
+use crate::plan::{Lane, Login, Plan, Step, StepRole};
 use etcdctl::etcdctl_command;
 use quorate_domain::HostId;
 use quorate_domain::operations::{Progress, StepState};
@@ -109,8 +109,14 @@ fn progress_comments(progress: &Progress, from: usize) -> String {
 
 fn step_script(plan: &Plan, step: &Step) -> String {
     let mut script = String::new();
-    if let Some(confirmation) = &step.confirmation {
-        let text = format!("{} Press Enter: {}", confirmation.prompt, confirmation.label);
+    // A script compares only the number of keys and restores the snapshot's users, so it never opens a cluster unasked.
+    let opens_unasked = plan.steps.iter().all(|step| step.confirmation.is_none())
+        && plan.steps_with(StepRole::Open).next().is_some_and(|first| plan.steps[first].key == step.key);
+    let text = match &step.confirmation {
+        Some(confirmation) => Some(format!("{} Press Enter: {}", confirmation.prompt, confirmation.label)),
+        None => opens_unasked.then(|| "Check the restored keys. Press Enter: Open to clients".to_owned()),
+    };
+    if let Some(text) = text {
         let _ = writeln!(script, "echo {} >&2; read -r _ </dev/tty", quote(&text));
     }
     let lanes: Vec<String> = step.lanes.iter().map(|lane| lane_script(plan, lane)).collect();

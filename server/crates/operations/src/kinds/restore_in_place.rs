@@ -1,7 +1,7 @@
 //! Restores a snapshot on all members of a cluster, on their own hosts and with a new token.
 //!
-//! This is an outage that the user must confirm. The old data is moved aside, and a rollback restores it until the user
-//! opens the cluster to clients.
+//! This is an outage that the user must confirm. The old data is moved aside, and a rollback restores it until the
+//! cluster opens to clients.
 
 use crate::error::PlanError;
 use crate::plan::effect::{AuthChange, ClusterTarget};
@@ -101,6 +101,12 @@ fn build_plan(
     unregistered: &[String],
 ) -> Result<Plan, PlanError> {
     let mut checks = restoring::snapshot_checks(snapshot);
+    if params.open_when_verified && snapshot.content.is_none() {
+        let message = "content not verified, so the restored members cannot be compared with the snapshot";
+        let advice = "Wait until the snapshot is verified, or let the restore wait for your confirmation";
+        checks.retain(|check| !check.is(CheckKind::Content));
+        checks.push(Check::new(CheckKind::Content, &snapshot.name, Verdict::Fail, message, advice));
+    }
     checks.push(member_list_check(record, live));
 
     checks.extend(unregistered.iter().map(|name| unregistered_host_check(name)));
@@ -150,7 +156,10 @@ fn build_plan(
         responding_voters: &live.responding_voters,
         down,
     };
-    let (steps, point_of_no_return) = builder.build(&snapshot_ref, has_checksum);
+    let (mut steps, point_of_no_return) = builder.build(&snapshot_ref, has_checksum);
+    if params.open_when_verified {
+        steps[point_of_no_return as usize].confirmation = None;
+    }
     Ok(Plan {
         hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
@@ -233,9 +242,13 @@ fn warnings(
     live: &LiveStatus,
     history: &RestoreHistory,
 ) -> Vec<Warning> {
+    let end = match params.open_when_verified {
+        true => "the restored data is verified. It then opens to clients without a confirmation",
+        false => "you open it to clients",
+    };
     let mut warnings = vec![
         Warning::Cost(format!(
-            "{}: {} is unavailable until you open it to clients again.",
+            "{}: {} is unavailable until {end}.",
             all_members_stop_text(record.members.len()),
             record.name
         )),

@@ -63,6 +63,7 @@ fn plan_with_params(
         snapshot_users: false,
         disable_authentication: false,
         discard_v2_keys: false,
+        open_when_verified: false,
         token: "20261125-ab12cd34".into(),
     };
     change_params(&mut params);
@@ -123,6 +124,38 @@ fn restores_data_before_starting_members_and_admits_clients_after_confirmation()
     assert!(!text.contains("Kubernetes") && !text.contains("Patroni"), "{text}");
     let text = plan.notes.join("\n");
     assert!(text.contains("bumped by 1\u{a0}000\u{a0}000 above"), "{text}");
+}
+
+fn open_when_verified(params: &mut RestoreInPlaceParams) {
+    params.open_when_verified = true;
+}
+
+#[test]
+fn open_when_verified_removes_only_the_confirmation() {
+    let (mut waiting, plan) = (sample_plan(), plan_with_params(open_when_verified, |_, _, _| {}));
+    assert!(plan.can_start() && plan.digest() != waiting.digest());
+    waiting.steps.iter_mut().for_each(|step| step.confirmation = None);
+    assert_eq!(plan.steps, waiting.steps);
+    assert_eq!((plan.point_of_no_return, &plan.confirm), (waiting.point_of_no_return, &waiting.confirm));
+    assert!(plan.warning_texts().join("\n").contains("opens to clients without a confirmation"));
+    assert_eq!(crate::engine::runbook::render(&plan).matches("Press Enter").count(), 1);
+}
+
+#[test]
+fn open_when_verified_needs_a_verified_snapshot() {
+    let plan = plan_with_params(open_when_verified, |_, _, snapshot| snapshot.content = None);
+    let verdicts = plan.checks.iter().filter(|check| check.is(CheckKind::Content)).map(|check| check.verdict);
+    assert_eq!(Vec::from_iter(verdicts), [Verdict::Fail]);
+}
+
+#[test]
+fn open_when_verified_keeps_the_state_of_patroni_before_the_point_of_no_return() {
+    let mut plan = plan_with_params(open_when_verified, |_, _, _| {});
+    let mut scope = crate::shared::patroni::sample_scope();
+    scope.paused = true;
+    crate::shared::patroni::restore::keep_state(&[scope], &mut plan);
+    let point = plan.point_of_no_return.expect("a point of no return") as usize;
+    assert_eq!((plan.steps[point - 1].key.as_str(), plan.steps[point].key.as_str()), ("patroni_state", "open_lab1"));
 }
 
 #[test]

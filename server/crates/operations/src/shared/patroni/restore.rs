@@ -3,10 +3,10 @@
 
 use crate::plan::effect::{Effect, PatroniState};
 use crate::plan::steps::ReversibleActions;
-use crate::plan::{Lane, Plan, Step};
+use crate::plan::{Lane, Plan, Step, StepRole};
 use quorate_domain::clusters::patroni::PatroniScope;
 
-/// Adds the step before the confirmation that opens the cluster.
+/// Adds the step before the first member opens to clients.
 pub(crate) fn keep_state(scopes: &[PatroniScope], plan: &mut Plan) {
     let state = |scope: &PatroniScope| PatroniState {
         prefix: scope.prefix(),
@@ -15,7 +15,7 @@ pub(crate) fn keep_state(scopes: &[PatroniScope], plan: &mut Plan) {
     };
     let has_state = |scope: &&PatroniScope| !scope.uses_v2_api && (scope.paused || scope.leader.is_some());
     let scopes: Vec<_> = scopes.iter().filter(has_state).map(state).collect();
-    let opening = plan.steps.iter().position(|step| step.confirmation.is_some());
+    let opening = plan.steps_with(StepRole::Open).next();
     let (Some(cluster), Some(index), false) = (plan.closed_cluster().cloned(), opening, scopes.is_empty()) else {
         return;
     };

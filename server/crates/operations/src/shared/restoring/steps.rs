@@ -1,7 +1,7 @@
 //! Builds the steps of an in-place restore, without I/O.
 //!
-//! No member starts before all are restored, and none serves remote clients before the user confirms. Until then, a
-//! rollback restores the old data.
+//! No member starts before all are restored, and none serves remote clients before the point of no return. Until then,
+//! a rollback restores the old data.
 
 use super::etcdutl;
 use super::inspect::{HostInspection, MemberHost};

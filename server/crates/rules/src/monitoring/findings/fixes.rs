@@ -92,6 +92,7 @@ pub(super) fn restore(view: &ClusterView, snapshot: Option<SnapshotId>, loss: Op
         snapshot_users: false,
         disable_authentication: false,
         discard_v2_keys: false,
+        open_when_verified: false,
         token: String::new(),
     })
 }
