@@ -86,6 +86,50 @@ test("deleted keys come back by a restore in place, which waits for a person bef
   await expect(page.getByText(/^All writes since the restore will be lost \([1-9]\d* revisions?\)\.$/)).toBeVisible({ timeout: 60_000 });
 });
 
+test("keys are checked before the outage, and a restore either shows how long clients wait or opens by itself @soak", async ({ page, console: server, wipedHosts }) => {
+  test.setTimeout(300_000);
+  const { number } = wipedHosts[0];
+  await server.api.install("demo", await server.api.addLabHosts([number]));
+  const { id } = await server.api.healthy("demo", 1);
+  onHost(number, "etcdctl put precious there");
+  const snapshot = await takeSnapshot(server.api, id);
+  onHost(number, "etcdctl del precious");
+  await logIn(page, server.logins.admin);
+
+  const waiting = await server.api.begin("restore_in_place", { cluster: id, snapshot: snapshot.id });
+  // The duration follows the console's clock.
+  await page.clock.setSystemTime(Date.now() + 5 * 3_600_000);
+  await open(page, `/operations/${waiting}`);
+  await expectOutcome(page.getByText("Clients are shut out"), 180_000);
+  const closed = page.getByRole("alert").getByText(/^Closed to clients for [\d.]+ (s|min)/);
+  await expect(closed).not.toHaveText(await closed.innerText());
+  await shotsWideAndNarrow(page, "restore-closed-duration");
+  await page.getByRole("button", { name: "Roll back", exact: true }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Roll back", exact: true }).click();
+  await expectOutcome(page.getByRole("main").getByRole("status").getByText("Rolled back", { exact: true }), 120_000);
+  await server.api.healthy("demo", 1, 60);
+
+  await open(page, `/clusters/${id}/restore?snapshot=${snapshot.id}`);
+  const choice = page.getByRole("checkbox", { name: "Open to clients as soon as the data is verified" });
+  await expect(choice).not.toBeChecked();
+  await choice.check();
+  await shotsWideAndNarrow(page, "restore-open-when-verified");
+  await page.getByRole("button", { name: "Review the plan" }).click();
+  await expect(reviewPart(page, "Risks")).toContainText("opens to clients without a confirmation", { timeout: 60_000 });
+  await expect(reviewPart(page, "Way back")).toContainText("You can roll back only before step");
+  await shotsWideAndNarrow(page, "restore-open-when-verified-plan");
+
+  const [keys] = await Promise.all([page.context().waitForEvent("page"), page.getByRole("link", { name: "Check keys" }).click()]);
+  await expect(keys.getByRole("treeitem", { name: "precious" })).toBeVisible({ timeout: 60_000 });
+  await keys.close();
+  expect(onHost(number, "etcdctl get precious").trim(), "the cluster still serves its own data").toBe("");
+
+  await page.getByLabel("Name", { exact: true }).fill("demo");
+  await page.getByRole("button", { name: "Restore", exact: true }).click();
+  await expectOutcome(page.getByText("Done and verified"), 180_000);
+  expect(onHost(number, "etcdctl get --print-value-only precious")).toContain("there");
+});
+
 test("a snapshot becomes a new cluster beside the one it is of @soak", async ({ page, console: server, wipedHosts, expectedTrouble }) => {
   expectedTrouble.push(...refusal(403, "/rpc/start"), ...refusal(422, "/rpc/plan"));
   const hosts = await server.api.addLabHosts(wipedHosts.map((host) => host.number));

@@ -23,7 +23,7 @@ use quorate_domain::manual::section_for_operation;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::acceptance::Acceptance;
 use quorate_domain::operations::plan::{CheckKind, PlanRequest, PlanView, StartRequest, Verdict};
-use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
+use quorate_domain::{Action, ApprovalId, ClusterId, MemberId, OperationId, SnapshotId};
 
 /// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
 fn cluster_name(plan: &PlanView) -> String {
@@ -223,6 +223,17 @@ fn warning_item(text: &str) -> AnyView {
     view! { <li class="check">{badge(Tone::Risk, String::new())}<div>{message(text)}</div></li> }.boxed()
 }
 
+/// Opens the snapshot of a restore before the outage. A new tab keeps the review open.
+fn check_keys_link(plan: &PlanView) -> Option<AnyView> {
+    let cluster: ClusterId = plan.params.get("cluster")?.as_str()?.parse().ok()?;
+    let snapshot: SnapshotId = plan.params.get("snapshot")?.as_str()?.parse().ok()?;
+    let is_offered = plan.kind == OperationKind::RestoreInPlace.name()
+        && untrack(|| Session::get().can_in(Some(&cluster), Action::ReadSnapshots));
+    let href = routes::snapshot_keys(&snapshot);
+    is_offered
+        .then(|| view! { <a class=ButtonVariant::Plain.class() href=href target="_blank">"Check keys"</a> }.boxed())
+}
+
 pub(crate) fn review_body(plan: &PlanView) -> AnyView {
     let kind = OperationKind::parse(&plan.kind);
     let manual = kind.map(|kind| manual_link(section_for_operation(kind)));
@@ -257,6 +268,7 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
         <header class="review-head">
             <h2>{plan.title.clone()}</h2>
             <p class="muted">"about "{format::duration(u64::from(plan.expected_seconds) * 1000)}</p>
+            {check_keys_link(plan)}
             {manual}
         </header>
         {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}

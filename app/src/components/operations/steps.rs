@@ -246,6 +246,7 @@ mod tests {
             recheck_passed: None,
             approval: None,
             cleaned_up: false,
+            closed_since: None,
         };
         LiveOperation::new(detail, role)
     }

@@ -226,8 +226,9 @@ fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>, has_si
             }.boxed()),
             OperationState::Waiting => {
                 let closed = cluster.filter(|_| run.with_untracked(|r| r.detail.summary.waits_to_open()));
+                let duration = closed.is_some().then(|| closed_duration(run));
                 let link = closed.map(|id| link_button(ButtonVariant::Plain, routes::cluster_keys(&id), "Check keys"));
-                Some(view! { <Note tone=Tone::Risk title=waiting_title role="alert"><p>{message(&reason)}</p>{link}</Note> }.boxed())
+                Some(view! { <Note tone=Tone::Risk title=waiting_title role="alert">{duration}<p>{message(&reason)}</p>{link}</Note> }.boxed())
             }
             OperationState::Stuck if rollback_failed => Some(view! {
                 <Note tone=Tone::Bad title="The rollback failed" role="alert">
@@ -294,6 +295,16 @@ fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>, has_si
         }
     };
     view! { <div aria-live="polite">{move || view()}</div> }.boxed()
+}
+
+fn closed_duration(run: RwSignal<LiveOperation>) -> AnyView {
+    let clock = Clock::get();
+    let text = move || {
+        let since = run.with(|r| r.detail.closed_since)?;
+        Some(format!("Closed to clients for {}.", format::duration(clock.now().since(since))))
+    };
+    // A screen reader would announce every tick.
+    view! { <p aria-live="off">{move || text()}</p> }.boxed()
 }
 
 fn error_before_rollback(run: RwSignal<LiveOperation>) -> Option<AnyView> {

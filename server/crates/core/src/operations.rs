@@ -33,7 +33,8 @@ use crate::keys::Keys;
 use crate::pki::Pki;
 use authorize::cluster_in_params;
 use quorate_domain::operations::acceptance::{ACCEPT, Acceptance};
-use quorate_operations::engine::remaining_runbook;
+use quorate_operations::engine::{parse_plan, remaining_runbook};
+use quorate_operations::plan::StepRole;
 use quorate_operations::{Engine, Planner};
 use redaction::{Redaction, redact_stored_plan};
 pub(crate) use start::{AuthorizedStart, StartedBy, run_detached};
@@ -48,9 +49,10 @@ use quorate_domain::keys::PlanDifferences;
 use quorate_domain::live::LiveMessage;
 use quorate_domain::operations::plan::{OperationClass, PlanRequest, PlanView};
 use quorate_domain::operations::{
-    OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
+    LogEntry, LogKind, OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress,
+    available_actions,
 };
-use quorate_domain::{ClusterId, OperationId, Problem, Rights};
+use quorate_domain::{ClusterId, OperationId, Problem, Rights, Timestamp};
 use quorate_operations::{OperationError, Plan, PlanError};
 use quorate_store::OperationRow;
 
@@ -261,8 +263,21 @@ impl Operations {
         let redaction = Redaction::of(&permit.actor().rights, &summary);
         summary.reason = redaction.text(&summary.reason);
         log.iter_mut().for_each(|entry| redaction.hide_in_entry(entry));
+        let closed_since = if summary.waits_to_open() { outage_start(&row, &log) } else { None };
         let steps = progress.steps;
-        Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed, approval, cleaned_up })
+        Ok(OperationDetail {
+            summary,
+            plan,
+            steps,
+            log,
+            output,
+            choices,
+            class,
+            recheck_passed,
+            approval,
+            cleaned_up,
+            closed_since,
+        })
     }
 
     /// Returns the output lines after a sequence number.
@@ -468,6 +483,13 @@ fn parse_kind(name: &str) -> Result<OperationKind, Problem> {
 
 fn parse_stored_plan(json: &str) -> Result<PlanView, CoreError> {
     serde_json::from_str(json).map_err(|e| CoreError::internal_with_source("cannot read a stored plan", e))
+}
+
+/// The last attempt of the step counts, because the cluster can still serve clients after a failed one.
+fn outage_start(row: &OperationRow, log: &[LogEntry]) -> Option<Timestamp> {
+    let plan = parse_plan(row).ok()?;
+    let hold = plan.steps_with(StepRole::Hold).next()?;
+    log.iter().rfind(|entry| entry.kind == LogKind::Started && entry.step as usize == hold).map(|entry| entry.at)
 }
 
 /// An operator who has locked a host can also end its maintenance.

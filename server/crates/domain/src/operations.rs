@@ -391,6 +391,9 @@ pub struct OperationDetail {
     /// Whether a cleanup has deleted files that this restore left, so that it cannot be reverted.
     #[serde(default)]
     pub cleaned_up: bool,
+    /// When the operation began to stop the members. Omitted unless restored data waits to be opened to clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closed_since: Option<Timestamp>,
 }
 
 /// A line of output from a step or from the console.

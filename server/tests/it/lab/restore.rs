@@ -94,7 +94,10 @@ async fn resumed_restore_waits_for_a_member_that_starts_after_the_console() {
     cluster.exec(0, "sleep 3; systemctl start etcd").await;
 
     let operation = text(&cluster.env.app.get("/operations").await[0]["id"]);
-    cluster.env.app.wait_and_assert_state(&operation, "waiting").await;
+    let waiting = cluster.env.app.wait_and_assert_state(&operation, "waiting").await;
+    let hold = waiting["plan"]["steps"].items().position(|step| step["key"] == "hold").expect("a step");
+    let started = waiting["log"].items().find(|entry| entry["step"] == hold && entry["kind"] == "started");
+    assert_eq!(waiting["closed_since"], started.expect("an entry")["at"], "the preparation is no part of the outage");
     cluster.env.app.finish_with_action(&operation, "proceed").await;
     cluster.assert_restored().await;
 }
