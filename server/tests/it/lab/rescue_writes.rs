@@ -81,12 +81,8 @@ async fn assert_acknowledged_writes_survive(version: &str, recover: impl AsyncFn
     let recovered = cluster.keys_in(survivor, "etcdctl get w/ --prefix --keys-only").await;
     let acknowledged = acknowledged.into_inner().expect("a lock");
     assert_eq!(Vec::from_iter(acknowledged.union(&held).filter(|key| !recovered.contains(*key))), [""; 0]);
-    cluster
-        .exec(
-            survivor,
-            "cd /var/lib/etcd; for f in aside-*/member/wal/*.wal; do cmp $f copy-*/member/wal/${f##*/}; done",
-        )
-        .await;
+    // The temporary etcd publishes its URL in the WAL and the database that it opens.
+    assert_eq!(cluster.exec(survivor, "grep -rl unix://throwaway /var/lib/etcd/aside-*/member; [ $? = 1 ]").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,9 +108,9 @@ async fn soak_recovery_runbook_keeps_every_acknowledged_write() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_recovery_that_cannot_replay_the_whole_wal_says_so_before_it_opens() {
     let (cluster, params) = LabCluster::without_quorum().await;
-    let fail_once = r#"case "$*" in *quorate-rescue-*notify*) [ -e /run/failed ] || { touch /run/failed; exit 1; } ;; esac
+    let fail_with_tail = r#"case "$*" in *quorate-rescue-*notify*) [ -e tail-dropped ] || exit 1 ;; esac
         exec /usr/bin/systemd-run "$@""#;
-    cluster.env.lab.fake_program(cluster.host(0), "systemd-run", fail_once).await;
+    cluster.env.lab.fake_program(cluster.host(0), "systemd-run", fail_with_tail).await;
 
     let app = &cluster.env.app;
     let operation = app.run_until("waiting", "rescue_cluster", params).await;

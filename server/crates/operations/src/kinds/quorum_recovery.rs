@@ -278,7 +278,7 @@ fn build_plan(
         .collect();
     let initial_cluster: Vec<String> = included.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let initial_cluster = initial_cluster.join(",");
-    let (mut restores, mut member_data, mut excluded, mut unfenced) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let (mut restores, mut excluded, mut unfenced) = (Vec::new(), Vec::new(), Vec::new());
     for (member, disposition) in &dispositions {
         match disposition {
             MemberDisposition::Included(member_host, inspection) => {
@@ -286,7 +286,6 @@ fn build_plan(
                 match open_and_loopback_only_configs(&member_host.member, config, &initial_cluster, &params.token) {
                     Ok((open, closed)) => {
                         let spec = member_host.restore_spec(inspection, &initial_cluster, &params.token, params.bump);
-                        member_data.push(report.member_data(Some(&member_host.host.id)));
                         checks.extend(checks::host_checks(
                             member_host,
                             inspection,
@@ -324,10 +323,9 @@ fn build_plan(
         (None, None) => InheritedAlarms { quota, ..InheritedAlarms::default() },
     };
     checks.extend(inherited.checks());
-    let source_timeout_seconds = report
-        .member_data(source_host(source))
-        .map_or(120, |member_data| processing_timeout_seconds(member_data.bytes.0));
-    let data_source = data_source(record, source, (report, inputs), &restores, source_timeout_seconds);
+    let source_bytes = report.member_data(source_host(source)).map_or(0, |data| data.bytes.0);
+    let data_source =
+        data_source(record, source, (report, inputs), &restores, processing_timeout_seconds(source_bytes));
     checks.extend(checks::temporary_etcd_check(report, &data_source));
     let hosts: Vec<&MemberHost> = restores
         .iter()
@@ -354,8 +352,8 @@ fn build_plan(
             responding_voters: &[],
             down: None,
         },
-        member_data,
         source: data_source,
+        source_bytes,
         source_log: source_log(source, report),
         excluded,
         unfenced,
@@ -447,9 +445,7 @@ fn excluded_member<'a>(
             // Without its disk, the member has lost the entries that it acknowledged, so a rollback must not start it.
             matches!(survivor.state, SurvivorState::Running | SurvivorState::Failed) && survivor.unmounted.is_empty(),
         ),
-        has_data: survivor.data.is_some(),
         wal_dir: member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref()),
-        bytes: survivor.data.as_ref().map_or(0, |data| data.bytes.0),
     })
 }
 

@@ -1,8 +1,10 @@
-//! Quorum recovery actions on a surviving member's data: keep a cold copy, then open a second copy and its WAL in a
-//! temporary etcd to save a snapshot.
+//! Actions that read a stopped member's data through a work copy, to which a temporary etcd can apply the WAL.
 //!
-//! The original data is only read. `force-new-cluster` appears only in the temporary etcd's configuration. That etcd is
-//! a transient unit with a private network, and only root and the etcd user can reach its client socket.
+//! The original data is only read. The work copy is never synced, so one job creates, uses and deletes it, and a job that
+//! a reboot has interrupted starts again from the original.
+//!
+//! `force-new-cluster` appears only in the temporary etcd's configuration. That etcd is a transient unit with a private
+//! network, and only root and the etcd user can reach its client socket.
 
 use crate::plan::config::MemberConfig;
 use crate::plan::effect::{Action, Condition, Effect, Run};
@@ -14,10 +16,6 @@ use quorate_domain::backups::snapshots::WalCommit;
 /// The temporary etcd's client URL. etcd creates a `unix://name:port` socket in its working directory.
 const SOCKET_URL: &str = "unix://throwaway:1";
 
-const COLD_COPY_SCRIPT: &str = include_str!("rescue/cold_copy.sh");
-
-const BEST_EFFORT_COPY_SCRIPT: &str = include_str!("rescue/try_copy.sh");
-
 /// Copies the file `$1` to `$2`. The copy is synced before it is renamed, so a reader never sees a partial file.
 const ATOMIC_COPY_SCRIPT: &str = r#"set -eu
 cp --reflink=auto --no-target-directory -- "$1" "$2.part"
@@ -25,11 +23,17 @@ sync -- "$2.part"
 mv -T -- "$2.part" "$2"
 "#;
 
-const SNAPSHOT_SCRIPT: &str = concat!(
+const WORK_COPY_SCRIPT: &str = concat!(
     include_str!("../../../remote/src/releases/unpack.sh"),
     include_str!("rescue/commit_wal.sh"),
-    include_str!("rescue/snapshot.sh")
+    include_str!("rescue/work_copy.sh")
 );
+
+/// The script can start etcd three times, and then runs etcd again or etcdutl.
+const TIMEOUTS_PER_JOB: u32 = 4;
+
+/// A killed job can leave the tmpfs of its work copy.
+const UNMOUNT_SCRIPT: &str = r#"umount -- "$1" 2>/dev/null || :"#;
 
 /// The arguments of `commit_wal` in `rescue/commit_wal.sh`.
 pub(crate) fn commit_wal_arguments(commit: &WalCommit) -> [String; 4] {
@@ -37,59 +41,78 @@ pub(crate) fn commit_wal_arguments(commit: &WalCommit) -> [String; 4] {
     [commit.segment.clone(), commit.offset.to_string(), frame, commit.torn_checksum.clone()]
 }
 
-pub fn cold_copy_path(data_dir: &str, token: &str) -> String {
-    format!("{data_dir}/copy-{token}")
+/// The working directory, on the same disk as the data.
+fn scratch_dir(spec: &RestoreSpec<'_>) -> String {
+    format!("{}/.rescue-{}", spec.data_dir, spec.token)
 }
 
-/// The path of the database, relative to a data directory or its copy.
-pub const DATABASE: &str = "member/snap/db";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequiredData {
-    All,
-    /// Only the database. An unreadable WAL is tolerated.
-    Database,
-    /// No file is required: the copy is only a last resort, so an unreadable disk must not block the recovery.
-    Nothing,
+fn work_copy_dir(spec: &RestoreSpec<'_>) -> String {
+    format!("{}/data", scratch_dir(spec))
 }
 
-/// Copies a stopped member's data within its data directory. The copy is never modified, and a rollback keeps it as a
-/// last resort.
-pub fn cold_copy(
-    data_dir: &str,
-    wal_dir: Option<&str>,
-    token: &str,
+fn unit(spec: &RestoreSpec<'_>) -> String {
+    format!("quorate-rescue-{}", spec.token)
+}
+
+fn user_and_group<'a>(spec: &RestoreSpec<'a>) -> (&'a str, &'a str) {
+    spec.owner.split_once(':').unwrap_or((spec.owner, spec.owner))
+}
+
+fn create_scratch_dir(spec: &RestoreSpec<'_>) -> Action {
+    let (user, group) = user_and_group(spec);
+    Run::new(["install", "-d", "-o", user, "-g", group, "-m", "0700", &scratch_dir(spec)]).into()
+}
+
+/// Removes the scratch directory, with whatever an interrupted job has left there.
+pub fn clean_up(spec: &RestoreSpec<'_>) -> Vec<Action> {
+    vec![
+        // systemctl exits with 5 if the unit does not exist.
+        Run::new(["systemctl", "stop", &format!("{}.service", unit(spec))]).allow_status(5).with_timeout(120).into(),
+        Run::new(["/bin/sh", "-c", UNMOUNT_SCRIPT, "sh", &work_copy_dir(spec)]).into(),
+        Run::new(["rm", "-rf", &scratch_dir(spec)]).with_timeout(120).into(),
+    ]
+}
+
+/// The arguments that precede a command which reads a work copy of `data_dir/member`.
+fn with_work_copy(
+    spec: &RestoreSpec<'_>,
+    (data_dir, wal_dir): (&str, Option<&str>),
+    etcd: Option<&RecoveryEtcd<'_>>,
+) -> Vec<String> {
+    let (unit, scratch_dir, (user, group)) = (unit(spec), scratch_dir(spec), user_and_group(spec));
+    let snap_dir = format!("{data_dir}/member/snap");
+    let wal_dir = wal_dir.map_or_else(|| format!("{data_dir}/member/wal"), str::to_owned);
+    let (limit, binary) =
+        etcd.map(|etcd| (etcd.timeout_seconds.to_string(), etcd.installed_binary)).unwrap_or_default();
+    let commit = etcd.and_then(|etcd| etcd.wal_commit.as_ref()).map(commit_wal_arguments).unwrap_or_default();
+
+    let shell = ["/bin/sh", "-c", WORK_COPY_SCRIPT, "sh"];
+    let arguments: [&str; 8] = [&unit, &scratch_dir, &snap_dir, &wal_dir, user, group, &limit, binary];
+    shell.into_iter().chain(arguments).map(str::to_owned).chain(commit).collect()
+}
+
+fn job_timeout_seconds(seconds: u32) -> u32 {
+    seconds.saturating_mul(TIMEOUTS_PER_JOB).saturating_add(60)
+}
+
+/// Restores a stopped member's own database next to its data, after `etcd` has applied the WAL.
+pub fn restore_own_data(
+    spec: &RestoreSpec<'_>,
+    etcd: Option<&RecoveryEtcd<'_>>,
     seconds: u32,
-    required: RequiredData,
-) -> ReversibleActions {
-    let copy = cold_copy_path(data_dir, token);
-    let required_file = if required == RequiredData::Database { DATABASE } else { "" };
-    let args = [data_dir, wal_dir.unwrap_or(""), &copy, required_file];
-    let limit = seconds.to_string();
-    let (argv, seconds) = match required {
-        // The script's own timeout must expire first, so that it can report the failure.
-        RequiredData::Nothing => {
-            (vec!["/bin/sh", "-c", BEST_EFFORT_COPY_SCRIPT, "sh", &limit, COLD_COPY_SCRIPT], seconds.saturating_add(60))
-        }
-        RequiredData::All | RequiredData::Database => (vec!["/bin/sh", "-c", COLD_COPY_SCRIPT, "sh"], seconds),
-    };
-    let run = Run::new(argv.into_iter().chain(args));
-    ReversibleActions::run_unless(run.with_timeout(seconds).as_job(), Condition::exists(&copy))
+) -> Result<ReversibleActions, String> {
+    let wrapper = with_work_copy(spec, (spec.data_dir, spec.wal_dir), etcd);
+    let database = format!("{}/member/snap/db", work_copy_dir(spec));
+    let restore = spec.prepare_through(&wrapper, &database, job_timeout_seconds(seconds));
+
+    let mut actions = vec![create_scratch_dir(spec)];
+    actions.extend(etcd.map(|etcd| etcd.put_conf("")).transpose()?);
+    actions.extend(restore.actions);
+    actions.extend(etcd.map(RecoveryEtcd::dropped_tail_notice));
+    Ok(ReversibleActions { actions, undo: [clean_up(spec), restore.undo].concat() })
 }
 
-/// Copies a file on the host to the path that a restore reads. An existing destination is complete and is not touched,
-/// because a restore started before a console crash may be reading it.
-pub fn copy_for_restore(path: &str, to: &str, seconds: u32) -> Action {
-    let run = Run::new(["/bin/sh", "-c", ATOMIC_COPY_SCRIPT, "sh", path, to]).with_timeout(seconds).as_job();
-    Action::from(run).unless(Condition::exists(to))
-}
-
-/// Like [`copy_for_restore`], for a temporary file on the same file system.
-pub fn link_for_restore(path: &str, to: &str) -> Action {
-    Action::from(Run::new(["ln", "-T", "--", path, to])).unless(Condition::exists(to))
-}
-
-/// A temporary single-member etcd that opens a copy of a member's data, saves a snapshot and exits.
+/// A temporary single-member etcd that applies the WAL of a work copy and exits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryEtcd<'a> {
     /// The member whose data is opened.
@@ -102,26 +125,13 @@ pub struct RecoveryEtcd<'a> {
 }
 
 impl RecoveryEtcd<'_> {
-    /// The working directory, on the same disk as the data.
-    pub fn scratch_dir(&self) -> String {
-        format!("{}/.rescue-{}", self.spec.data_dir, self.spec.token)
-    }
-
-    pub fn snapshot_path(&self) -> String {
-        format!("{}/saved.db", self.scratch_dir())
-    }
-
-    fn unit(&self) -> String {
-        format!("quorate-rescue-{}", self.spec.token)
-    }
-
-    /// The configuration of the temporary etcd. This is the only place that sets `force-new-cluster`.
-    fn conf(&self) -> Result<String, String> {
+    /// Writes the configuration of the temporary etcd. This is the only place that sets `force-new-cluster`.
+    fn put_conf(&self, more_settings: &str) -> Result<Action, String> {
         let text = |value: &str| Some(value.to_owned());
         let peer = "http://127.0.0.1:2380";
         let settings = [
             ("name", text(self.spec.name)),
-            ("data-dir", text(&format!("{}/data", self.scratch_dir()))),
+            ("data-dir", text(&work_copy_dir(&self.spec))),
             ("listen-client-urls", text(SOCKET_URL)),
             ("advertise-client-urls", text(SOCKET_URL)),
             ("listen-peer-urls", text(peer)),
@@ -134,98 +144,55 @@ impl RecoveryEtcd<'_> {
             MemberConfig::from_yaml("# Temporary etcd that opens a copy of this member's data.\n").with(&settings)?;
         // The member waits for one election timeout before it elects itself, although it has no peers.
         let timing = "heartbeat-interval: 10\nelection-timeout: 100\n";
-        Ok(format!("{}{timing}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
-    }
+        let recovery = "force-new-cluster: true\nquota-backend-bytes: -1\nunsafe-no-fsync: true\n";
+        let content = format!("{}{timing}{recovery}{more_settings}", conf.main_file().text);
 
-    fn user_and_group(&self) -> (&str, &str) {
-        self.spec.owner.split_once(':').unwrap_or((self.spec.owner, self.spec.owner))
-    }
-
-    fn create_scratch_dir(&self) -> Action {
-        let (user, group) = self.user_and_group();
-        Run::new(["install", "-d", "-o", user, "-g", group, "-m", "0700", &self.scratch_dir()]).into()
+        let (path, (user, group)) = (format!("{}/etcd.conf", scratch_dir(&self.spec)), user_and_group(&self.spec));
+        let (owner, group) = (user.to_owned(), group.to_owned());
+        Ok(Effect::PutFile { path, owner, group, mode: 0o600, content, before: None }.into())
     }
 
     /// Uploads the release of the temporary etcd. `None` if the installed etcd is used.
     pub fn upload(&self) -> Option<ReversibleActions> {
-        let (release, archive) = (self.release.as_ref()?, format!("{}/etcd.tar.gz", self.scratch_dir()));
+        let (release, archive) = (self.release.as_ref()?, format!("{}/etcd.tar.gz", scratch_dir(&self.spec)));
         let verify = crate::plan::steps::files::verify(&archive, &release.sha256);
-        let actions = vec![self.create_scratch_dir(), release.push_to(archive).into(), verify.into()];
-        Some(ReversibleActions { actions, undo: self.clean_up() })
+        let actions = vec![create_scratch_dir(&self.spec), release.push_to(archive).into(), verify.into()];
+        Some(ReversibleActions { actions, undo: clean_up(&self.spec) })
     }
 
-    /// Starts the temporary etcd on a duplicate of the cold copy and saves a snapshot.
-    pub fn save_snapshot(&self) -> Result<ReversibleActions, String> {
-        let replay = self.replay(&cold_copy_path(self.spec.data_dir, self.spec.token), self.conf()?);
-        Ok(ReversibleActions { actions: [vec![self.create_scratch_dir()], replay].concat(), undo: self.clean_up() })
-    }
-
-    /// Starts the temporary etcd on a duplicate of `data_dir/member`, and saves a Raft snapshot of its whole WAL as `to`.
+    /// Starts the temporary etcd on a work copy of `data_dir/member`, and saves a Raft snapshot of its whole WAL as `to`.
     pub fn save_v2_store(&self, data_dir: &str, wal_dir: Option<&str>, to: &str) -> Result<ReversibleActions, String> {
-        let scratch_dir = self.scratch_dir();
-        let link = |target: &str, name: &str| Run::new(["ln", "-sfT", "--", target, &format!("{scratch_dir}/{name}")]);
-        let mut actions = vec![self.create_scratch_dir(), link(&format!("{data_dir}/member"), "member").into()];
-        actions.extend(wal_dir.map(|wal_dir| Action::from(link(wal_dir, "wal"))));
+        let (spec, saved) = (&self.spec, format!("{}/saved.snap", work_copy_dir(&self.spec)));
+        let mut argv = with_work_copy(spec, (data_dir, wal_dir), Some(self));
+        argv.extend(["/bin/sh", "-c", ATOMIC_COPY_SCRIPT, "sh", &saved, to].map(str::to_owned));
+        let save = Run::new(argv).with_timeout(job_timeout_seconds(self.timeout_seconds)).as_job();
 
-        actions.extend(self.replay(&scratch_dir, format!("{}snapshot-count: 1\n", self.conf()?)));
-        let keep = Run::new(["mv", "-T", "--", &format!("{scratch_dir}/saved.snap"), to]);
-        actions.push(Action::from(keep).unless(Condition::exists(to)));
-        actions.extend(self.clean_up());
+        let mut actions = vec![create_scratch_dir(spec), self.put_conf("snapshot-count: 1\n")?];
+        actions.push(Action::from(save).unless(Condition::exists(to)));
+        actions.extend(clean_up(spec));
 
-        let undo = [self.clean_up(), vec![Run::new(["rm", "-f", to]).into()]].concat();
+        let undo = [clean_up(spec), vec![Run::new(["rm", "-f", to, &format!("{to}.part")]).into()]].concat();
         Ok(ReversibleActions { actions, undo })
     }
 
-    fn replay(&self, from: &str, conf: String) -> Vec<Action> {
-        let (scratch_dir, (user, group)) = (self.scratch_dir(), self.user_and_group());
-        let (owner, file_group) = (user.to_owned(), group.to_owned());
-        let path = format!("{scratch_dir}/etcd.conf");
-        let put_conf = Effect::PutFile { path, owner, group: file_group, mode: 0o600, content: conf, before: None };
-        let limit = self.timeout_seconds.to_string();
-        let run = [
-            "/bin/sh",
-            "-c",
-            SNAPSHOT_SCRIPT,
-            "sh",
-            &self.unit(),
-            &scratch_dir,
-            from,
-            user,
-            group,
-            &limit,
-            self.installed_binary,
-        ];
-        let run = run.map(String::from).into_iter().chain(self.wal_commit.iter().flat_map(commit_wal_arguments));
-        // The script can start etcd twice.
-        let seconds = self.timeout_seconds.saturating_mul(2).saturating_add(60);
-        vec![put_conf.into(), Run::new(run).with_timeout(seconds).as_job().into()]
-    }
-
-    /// Warns before the cluster opens if the snapshot lacks the end of the WAL.
-    pub fn dropped_tail_notice(&self) -> Action {
+    /// Warns before the cluster opens if the restored data lacks the end of the WAL.
+    fn dropped_tail_notice(&self) -> Action {
         let text = format!(
             "The last entries in the WAL of {} could not be replayed and were dropped. Clients may have seen those \
              writes succeed.",
             self.spec.name
         );
-        Action::from(Effect::Notice { text }).unless(Condition::absent(&format!("{}/tail-dropped", self.scratch_dir())))
-    }
-
-    pub fn clean_up(&self) -> Vec<Action> {
-        vec![
-            // systemctl exits with 5 if the unit does not exist.
-            Run::new(["systemctl", "stop", &format!("{}.service", self.unit())])
-                .allow_status(5)
-                .with_timeout(120)
-                .into(),
-            Run::new(["rm", "-rf", &self.scratch_dir()]).with_timeout(120).into(),
-        ]
+        let marker = format!("{}/tail-dropped", scratch_dir(&self.spec));
+        Action::from(Effect::Notice { text }).unless(Condition::absent(&marker))
     }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+    use std::process::{Command, Output};
 
     pub(crate) fn spec() -> RestoreSpec<'static> {
         RestoreSpec {
@@ -250,7 +217,7 @@ pub(crate) mod tests {
             timeout_seconds: 120,
             wal_commit: None,
         };
-        let work = temp_etcd.save_snapshot().expect("the actions");
+        let work = restore_own_data(&spec(), Some(&temp_etcd), 120).expect("the actions");
         let mentions_force_new_cluster =
             |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");
         let files: Vec<&Action> = work.actions.iter().filter(mentions_force_new_cluster).collect();
@@ -272,141 +239,117 @@ pub(crate) mod tests {
         );
     }
 
-    #[test]
-    fn data_dir_copy_includes_a_separate_wal_directory() {
-        for script in [COLD_COPY_SCRIPT, BEST_EFFORT_COPY_SCRIPT, ATOMIC_COPY_SCRIPT, SNAPSHOT_SCRIPT] {
-            let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
-            assert!(check.success(), "{script}");
+    /// A member's files, and programs that take the place of the host's.
+    struct Survivor(tempfile::TempDir);
+
+    impl Survivor {
+        fn new() -> Self {
+            let survivor = Self(tempfile::tempdir().expect("a directory"));
+            for name in [".rescue-tok", "member/snap", "wal-disk", "bin", "release/etcd"] {
+                fs::create_dir_all(survivor.path(name)).expect("made");
+            }
+            fs::write(survivor.path("member/snap/db"), "db\n").expect("written");
+            fs::write(survivor.path("wal-disk/0.wal"), "entry\n").expect("written");
+            symlink(survivor.path("wal-disk"), survivor.path("member/wal")).expect("linked");
+
+            survivor.program("bin/systemctl", "echo Result=success");
+            survivor
+                .program("bin/systemd-run", "echo \"started $*\"; cd data/member; cat wal/* >>snap/db; : >wal/0.wal");
+            survivor.program("bin/mount", "exit 1");
+            ["bin/journalctl", "bin/umount", "bin/etcd"].iter().for_each(|name| survivor.program(name, "exit 0"));
+            survivor
         }
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
-        std::fs::create_dir_all(path("data/member/snap")).expect("made");
-        std::fs::create_dir_all(path("wal")).expect("made");
-        std::fs::write(path("data/member/snap/db"), "db").expect("written");
-        std::fs::write(path("wal/0.wal"), "log").expect("written");
-        let work = cold_copy(&path("data"), Some(&path("wal")), "tok", 60, RequiredData::All);
-        let Effect::Run(run) = &work.actions[0].effect else { panic!("a command") };
-        let status = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).status().expect("runs");
-        assert!(status.success() && run.job && work.undo.is_empty());
-        assert_eq!(std::fs::read_to_string(path("data/copy-tok/member/snap/db")).expect("copied"), "db");
-        assert_eq!(std::fs::read_to_string(path("data/copy-tok/wal/0.wal")).expect("copied"), "log");
-        assert_eq!(
-            std::fs::read_to_string(path("data/member/snap/db")).expect("exists"),
-            "db",
-            "the original is unchanged"
-        );
-    }
 
-    #[test]
-    fn data_dir_copy_follows_a_symlinked_wal_directory_and_copies_its_files() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let disk = dir.path().join("disk");
-        for path in [dir.path().join("member/snap"), disk.clone()] {
-            std::fs::create_dir_all(path).expect("made");
+        fn path(&self, name: &str) -> String {
+            format!("{}/{name}", self.0.path().display())
         }
-        std::fs::write(disk.join("0.wal"), "log").expect("written");
-        std::os::unix::fs::symlink(&disk, dir.path().join("member/wal")).expect("linked");
-        let data = dir.path().to_str().expect("text");
-        assert!(run(&cold_copy(data, None, "tok", 60, RequiredData::All).actions[0], "exec /bin/cp \"$@\"").0);
-        let copied = dir.path().join("copy-tok/member/wal");
-        assert!(!copied.is_symlink());
-        assert_eq!(std::fs::read_to_string(copied.join("0.wal")).expect("copied"), "log");
-    }
 
-    /// Runs a command with `cp` replaced by the given script. Returns whether it succeeded, and its output.
-    fn run(action: &Action, cp: &str) -> (bool, String) {
-        let programs = tempfile::tempdir().expect("a directory");
-        let file = programs.path().join("cp");
-        std::fs::write(&file, format!("#!/bin/sh\n{cp}\n")).expect("written");
-        std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("made executable");
-        let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("a path"));
-        let Effect::Run(run) = &action.effect else { panic!("a command") };
-        let output = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).env("PATH", path).output();
-        let output = output.expect("runs");
-        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
-    }
+        fn read(&self, name: &str) -> Option<String> {
+            fs::read_to_string(self.path(name)).ok()
+        }
 
-    #[test]
-    fn read_error_fails_the_copy_only_if_the_data_is_required() {
-        // Simulates one unreadable WAL file: `cp` copies the rest, then fails.
-        let failing_cp =
-            "/bin/cp \"$@\" || exit\ncase \"$*\" in */member) echo 'Input/output error' >&2; exit 1 ;; esac";
-        for (required, should_succeed, copied) in [
-            (RequiredData::All, false, false),
-            (RequiredData::Database, true, true),
-            (RequiredData::Nothing, true, false),
-        ] {
-            let dir = tempfile::tempdir().expect("a directory");
-            let data = dir.path().to_str().expect("text");
-            std::fs::create_dir_all(dir.path().join("member/snap")).expect("made");
-            std::fs::write(dir.path().join("member/snap/db"), "db").expect("written");
-            let (succeeded, output) = run(&cold_copy(data, None, "tok", 60, required).actions[0], failing_cp);
-            assert_eq!(
-                (succeeded, dir.path().join("copy-tok/member/snap/db").exists()),
-                (should_succeed, copied),
-                "{required:?}"
-            );
-            let partial_remains = dir.path().join("copy-tok.part").exists();
-            assert!(
-                required != RequiredData::Nothing || (!partial_remains && output.contains("stays in place")),
-                "{output}"
-            );
-            assert!(dir.path().join("member/snap/db").exists());
+        fn program(&self, name: &str, text: &str) {
+            fs::write(self.path(name), format!("#!/bin/sh\n{text}\n")).expect("written");
+            fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).expect("made executable");
+        }
+
+        /// Saves the work copy's database as `result`, and asserts that the copy is gone and the original unchanged.
+        fn save_database(&self, wal_dir: Option<&str>, applies_wal: bool) -> Output {
+            let metadata = fs::metadata(self.0.path()).expect("metadata");
+            let (owner, binary) = (format!("{}:{}", metadata.uid(), metadata.gid()), self.path("bin/etcd"));
+            let spec = RestoreSpec { data_dir: self.0.path().to_str().expect("text"), owner: &owner, ..spec() };
+            let etcd = RecoveryEtcd {
+                spec: spec.clone(),
+                installed_binary: &binary,
+                release: None,
+                timeout_seconds: 60,
+                wal_commit: None,
+            };
+
+            let argv = with_work_copy(&spec, (spec.data_dir, wal_dir), applies_wal.then_some(&etcd));
+            let mut script = Command::new(&argv[0]);
+            script.args(&argv[1..]).args(["cp", &self.path(".rescue-tok/data/member/snap/db"), &self.path("result")]);
+            script.env("PATH", format!("{}:{}", self.path("bin"), std::env::var("PATH").expect("a path")));
+            let output = script.output().expect("sh runs");
+
+            assert!(!self.0.path().join(".rescue-tok/data").exists(), "{output:?}");
+            assert_eq!(self.read("member/snap/db").as_deref(), Some("db\n"));
+            assert_eq!(self.read("wal-disk/0.wal").as_deref(), Some("entry\n"));
+            output
         }
     }
 
     #[test]
-    fn snapshot_script_requires_a_clean_stop_and_falls_back_to_the_installed_etcd() {
-        use std::os::unix::fs::{MetadataExt, PermissionsExt};
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
-        for name in ["room", "copy/member/snap", "bin", "release/etcd"] {
-            std::fs::create_dir_all(path(name)).expect("made");
+    fn work_copy_has_a_linked_or_separate_wal_and_replaces_a_torn_copy() {
+        for is_separate in [false, true] {
+            let survivor = Survivor::new();
+            if is_separate {
+                fs::remove_file(survivor.path("member/wal")).expect("removed");
+            }
+            fs::create_dir_all(survivor.path(".rescue-tok/data/member/wal")).expect("made");
+            fs::write(survivor.path(".rescue-tok/data/member/wal/1.wal"), "torn").expect("written");
+
+            let wal_dir = is_separate.then(|| survivor.path("wal-disk"));
+            let output = survivor.save_database(wal_dir.as_deref(), true);
+            assert_eq!(survivor.read("result").as_deref(), Some("db\nentry\n"), "{output:?}");
         }
-        let program = |name: &str, text: &str| {
-            std::fs::write(path(name), format!("#!/bin/sh\n{text}\n")).expect("written");
-            std::fs::set_permissions(path(name), std::fs::Permissions::from_mode(0o755)).expect("made executable");
-        };
-        program("bin/systemctl", "echo Result=timeout");
-        program("bin/journalctl", "exit 0");
-        program("bin/systemd-run", "echo \"started $*\"");
-        program("bin/etcd", "exit 0");
-        std::fs::write(path("copy/member/snap/db"), "saved\n").expect("written");
+    }
+
+    #[test]
+    fn failure_in_memory_is_repeated_on_the_disk() {
+        let survivor = Survivor::new();
+        survivor.program("bin/mount", ": >data/in-memory");
+        survivor.program("bin/systemd-run", "[ ! -e data/in-memory ]");
+        let output = survivor.save_database(None, true);
+        assert_eq!(survivor.read("result").as_deref(), Some("db\n"), "{output:?}");
+    }
+
+    #[test]
+    fn unreadable_wal_fails_only_a_work_copy_that_needs_it() {
+        let survivor = Survivor::new();
+        symlink("missing", survivor.path("wal-disk/1.wal")).expect("linked");
+        assert!(!survivor.save_database(None, true).status.success() && survivor.read("result").is_none());
+
+        let output = survivor.save_database(None, false);
+        assert_eq!(survivor.read("result").as_deref(), Some("db\n"), "{output:?}");
+    }
+
+    #[test]
+    fn temporary_etcd_must_stop_cleanly_and_falls_back_to_the_installed_release() {
+        let survivor = Survivor::new();
         // A shell exits with 126 for a program on a noexec mount.
-        program("release/etcd/etcd", "exit 126");
-        let (release, archive) = (path("release"), path("room/etcd.tar.gz"));
+        survivor.program("release/etcd/etcd", "exit 126");
+        let (release, archive) = (survivor.path("release"), survivor.path(".rescue-tok/etcd.tar.gz"));
         let pack = ["--create", "--gzip", "--file", &archive, "--directory", &release, "etcd"];
-        assert!(std::process::Command::new("tar").args(pack).status().expect("tar runs").success());
-        let metadata = std::fs::metadata(dir.path()).expect("metadata");
-        let (scratch_dir, copy, user, group) =
-            (path("room"), path("copy"), metadata.uid().to_string(), metadata.gid().to_string());
-        let mut script = std::process::Command::new("sh");
-        script
-            .args(["-c", SNAPSHOT_SCRIPT, "sh", "unit", &scratch_dir, &copy, &user, &group, "60", &path("bin/etcd")])
-            .env("PATH", format!("{}:{}", path("bin"), std::env::var("PATH").expect("a path")));
-        let killed = script.output().expect("sh runs");
-        assert!(!killed.status.success() && !dir.path().join("room/saved.db").exists(), "{killed:?}");
+        assert!(Command::new("tar").args(pack).status().expect("tar runs").success());
 
-        program("bin/systemctl", "echo Result=success");
-        let output = script.output().expect("sh runs");
-        let (stdout, installed) =
-            (String::from_utf8_lossy(&output.stdout), format!("-- {} --config", path("bin/etcd")));
-        assert!(output.status.success() && stdout.contains(&installed), "{output:?}");
-        assert_eq!(std::fs::read_to_string(path("room/saved.db")).expect("saved"), "saved\n");
-    }
+        survivor.program("bin/systemctl", "echo Result=timeout");
+        let killed = survivor.save_database(None, true);
+        assert!(!killed.status.success() && survivor.read("result").is_none(), "{killed:?}");
 
-    #[test]
-    fn database_copy_is_atomic_and_never_overwritten() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
-        std::fs::write(path("saved.db"), "whole").expect("written");
-        let action = copy_for_restore(&path("saved.db"), &path("ready.db"), 60);
-        assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a restore may read it");
-        assert!(matches!(&action.effect, Effect::Run(run) if run.job), "a job outlives the console");
-        assert!(!run(&action, "echo half >\"$5\"; exit 1").0);
-        assert!(!dir.path().join("ready.db").exists(), "a partial copy is not renamed");
-        assert!(run(&action, "exec /bin/cp \"$@\"").0);
-        assert_eq!(std::fs::read_to_string(path("ready.db")).expect("copied"), "whole");
-        assert!(!dir.path().join("ready.db.part").exists());
+        survivor.program("bin/systemctl", "echo Result=success");
+        let (output, installed) = (survivor.save_database(None, true), survivor.path("bin/etcd"));
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && stdout.contains(&format!("-- {installed} --config")), "{output:?}");
     }
 }

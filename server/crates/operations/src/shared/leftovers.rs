@@ -156,7 +156,8 @@ mod tests {
     fn plans_name_the_files_that_they_leave() {
         for (plan, name) in [
             (kinds::finish_removal::tests::sample_plan(), "/aside-"),
-            (kinds::quorum_recovery::tests::sample_plan(), "/copy-"),
+            (kinds::quorum_recovery::tests::sample_plan(), "/aside-"),
+            (kinds::quorum_recovery::tests::sample_plan(), "/.rescue-"),
             (kinds::remove_member::tests::sample_plan(), "/aside-"),
             (kinds::renew_certificates::tests::sample_plan(), "/undo/"),
             (kinds::repair_corruption::tests::sample_plan(), "/aside-"),

@@ -50,7 +50,7 @@ async fn assert_recovered(fixture: &LabFixture, survivors: usize, content_before
             !output.contains("force-new-cluster") && !output.contains("hold") && !output.contains(".rescue"),
             "{output}"
         );
-        assert!(output.contains(&format!("copy-{}", record.token)), "the cold copy is still there: {output}");
+        assert!(output.contains(&format!("aside-{}", record.token)), "the old data is still there: {output}");
         let units = fixture.lab.exec(host, "systemctl list-units --all 'quorate-rescue-*' --no-legend").await;
         assert_eq!(units, "", "the temporary etcd is gone");
     }

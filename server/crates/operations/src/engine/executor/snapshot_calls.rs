@@ -70,10 +70,10 @@ impl StepExecutor {
                 self.print(location, format!("uploaded {} to {path}", snapshot.name));
                 Ok(())
             }
-            SnapshotWork::CopyFromHost { from, from_name, source, path, deadline_seconds } => {
+            SnapshotWork::CopyFromHost { from, from_name, source, path, deadline_seconds, adds_checksum } => {
                 let from = LaneLocation::Host { id: from.clone(), name: from_name.clone() };
-                let local = self.download(&from, source, super::seconds(*deadline_seconds)).await?;
-                self.upload(location, &local, path, true).await?;
+                let local = self.download(&from, source, super::seconds(*deadline_seconds), *adds_checksum).await?;
+                self.upload(location, &local, path, !adds_checksum).await?;
                 self.print(location, format!("copied {source} from {from_name} to {path}"));
                 Ok(())
             }
@@ -97,8 +97,15 @@ impl StepExecutor {
     }
 
     /// Copies a file to the console, and verifies it against the host's checksum, whose calculation `deadline` limits.
-    /// Parallel lanes share the copy, and the console deletes it when the operation ends.
-    async fn download(&self, from: &LaneLocation, source: &str, deadline: Duration) -> Result<PathBuf, OperationError> {
+    /// Parallel lanes share the copy, and the console deletes it when the operation ends. `adds_checksum` appends the
+    /// checksum, as in a snapshot that etcd has sent.
+    async fn download(
+        &self,
+        from: &LaneLocation,
+        source: &str,
+        deadline: Duration,
+        adds_checksum: bool,
+    ) -> Result<PathBuf, OperationError> {
         let _guard = self.lock_scratch_files().await;
         let (location, (from_name, from)) = (from, self.connect_host(from).await?);
         let source_error = |source| OperationError::Host { host: from_name.clone(), source };
@@ -135,10 +142,13 @@ impl StepExecutor {
             }
         };
         from.pull_file(source, super::transfers::STALL_TIMEOUT, &mut on_output).await.map_err(source_error)?;
-        if let Some(error) = write_error.or(file.flush().and_then(|()| file.get_ref().sync_all()).err()) {
+        let digest = digest.finalize();
+        let trailer: &[u8] = if adds_checksum { digest.as_ref() } else { &[] };
+        let finished = file.write_all(trailer).and_then(|()| file.flush()).and_then(|()| file.get_ref().sync_all());
+        if let Some(error) = write_error.or(finished.err()) {
             return Err(local_error(error));
         }
-        if !checksum.text().starts_with(&hex::encode(digest.finalize())) {
+        if !checksum.text().starts_with(&hex::encode(digest)) {
             return Err(OperationError::Verify(format!(
                 "Checksum mismatch after copying {source} from {from_name}. Retry the step"
             )));
@@ -183,7 +193,7 @@ impl StepExecutor {
             OperationError::Verify(format!("{result}, but {} cannot be saved: {reason}", fenced.database()))
         };
         let deadline = super::seconds(transfer_timeout_seconds(db_bytes.0));
-        let download = self.download(location, &fenced.database(), deadline).await;
+        let download = self.download(location, &fenced.database(), deadline, false).await;
         let local = download.map_err(|error| if error.is_transient() { error } else { failure(error.to_string()) })?;
 
         let snapshot = self

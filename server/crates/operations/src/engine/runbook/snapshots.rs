@@ -17,6 +17,10 @@ const HAS_ONE_RAFT_SNAPSHOT_SCRIPT: &str = r#"set -- "$1"/*.snap; [ $# = 1 ]"#;
 const PARTLY_RAISED_MESSAGE: &str = "Quorate has started to raise the Raft index, so the members would differ. Retry \
     the step in Quorate, or delete the .restore-* directories on all hosts and run the runbook of the whole plan";
 
+const APPEND_CHECKSUM_SCRIPT: &str = r#"checksum=$(sha256sum <"$carried" | cut -c 1-64 | sed 's/../\\x&/g')
+printf '%b' "$checksum" >>"$carried"
+"#;
+
 /// Says before the first step what the clients will need.
 pub fn preamble(steps: &[Step]) -> &'static str {
     if has(steps, |work| matches!(work, SnapshotWork::RaiseRaftIndex { .. })) { LOGINS_NOTE } else { "" }
@@ -45,14 +49,15 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
                 remote_command_from_args(login, &["install", "-m", "0600", "/dev/stdin", path])
             )
         }
-        SnapshotWork::CopyFromHost { from, from_name, source, path, .. } => {
+        SnapshotWork::CopyFromHost { from, from_name, source, path, adds_checksum, .. } => {
+            let append = if *adds_checksum { APPEND_CHECKSUM_SCRIPT } else { "" };
             let other = logins.iter().find(|(host, _)| host == from);
             let read = other.map(|(_, login)| remote_command_from_args(login, &["cat", source]));
             let put = remote_command_from_args(login, &["install", "-m", "0600", "/dev/stdin", path]);
             // Use a temporary file, because a pipe would hide a failed read.
             match read {
                 Some(read) => format!(
-                    "carried=$(mktemp)\n{read} </dev/null >\"$carried\"\n{put} <\"$carried\"\nrm -f \"$carried\""
+                    "carried=$(mktemp)\n{read} </dev/null >\"$carried\"\n{append}{put} <\"$carried\"\nrm -f \"$carried\""
                 ),
                 None => {
                     format!("echo {} >&2; exit 1", quote(&format!("copy {source} from {from_name} to {path} first")))

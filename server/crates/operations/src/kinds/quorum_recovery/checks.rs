@@ -144,12 +144,12 @@ pub(super) fn host_checks(
         .as_ref()
         .map(|snapshot| snapshot.bytes)
         .or_else(|| report.member_data(source_host(source)).map(|r| r.db_bytes));
-    // The source host needs a second copy of the data for the temporary etcd, which also preallocates a WAL.
+    // The source host needs a work copy if its memory is too small, and the temporary etcd preallocates a WAL.
     let temp_etcd_bytes =
         if source_host(source) == Some(&member_host.host.id) { member_data_bytes + restoring::WAL_BYTES } else { 0 };
-    // Every host needs a cold copy, and 2.5 times the database for the restore.
+    // Every host needs 2.5 times the database for the restore.
     let restore_bytes = source_bytes.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
-    let needed = member_data_bytes + temp_etcd_bytes + restore_bytes + restoring::WAL_BYTES;
+    let needed = temp_etcd_bytes + restore_bytes + restoring::WAL_BYTES;
     checks.push(restoring::data_dir_space_check(name, needed, inspection.data_free_bytes));
     // Every host except the source receives the data through the console.
     if source_host(source) != Some(&member_host.host.id) {

@@ -4,13 +4,13 @@
 //! - No member is blocked or stopped while a majority responds, regardless of the plan's age.
 //! - No member is dropped or fenced before the user opens the new cluster, or while the excluded members have a quorum
 //!   of their own.
-//! - Data is copied before it is opened or moved.
+//! - A member's own files are only read and renamed. Of their copies, only the restored directory is synced.
 
 use crate::plan::effect::{
     Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostCleanup, LaneLocation, MemberTarget, SnapshotRef,
     SnapshotWork,
 };
-use crate::plan::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, cold_copy_path};
+use crate::plan::rescue::{self, RecoveryEtcd};
 use crate::plan::retire::Retirement;
 use crate::plan::service::{self, PriorState, Service};
 use crate::plan::steps::ReversibleActions;
@@ -19,7 +19,6 @@ use crate::plan::{Lane, Step, StepRole};
 use crate::shared::membership;
 use crate::shared::restoring::{MemberRestore, RestorePlanBuilder, ports};
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::SurvivingData;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_rules::backups::snapshots::SourceLog;
@@ -34,31 +33,18 @@ pub(super) enum DataSource<'a> {
     Vault { snapshot: SnapshotRef, has_checksum: bool },
 }
 
-impl DataSource<'_> {
-    /// The part of a host's cold copy that the recovery depends on.
-    fn required_data(&self, host: &HostId) -> RequiredData {
-        match self {
-            Self::DatabaseAndWal { host: from, .. } if from == host => RequiredData::All,
-            Self::Database { host: from } if from == host => RequiredData::Database,
-            _ => RequiredData::Nothing,
-        }
-    }
-}
-
 pub(super) struct ExcludedMember<'a> {
     pub member: &'a ClusterMemberRecord,
     pub host: &'a HostSummary,
     pub prior_state: PriorState,
-    pub has_data: bool,
     pub wal_dir: Option<&'a str>,
-    pub bytes: u64,
 }
 
 pub(super) struct RecoveryPlanBuilder<'a> {
     pub restore: RestorePlanBuilder<'a>,
-    /// The data of each included member, in the order of `restore.members`.
-    pub member_data: Vec<Option<&'a SurvivingData>>,
     pub source: DataSource<'a>,
+    /// The size of the source's data, if the source is a member.
+    pub source_bytes: u64,
     pub source_log: Option<SourceLog>,
     pub excluded: Vec<ExcludedMember<'a>>,
     /// The fencing tasks for unreachable hosts.
@@ -98,9 +84,7 @@ impl RecoveryPlanBuilder<'_> {
             lane.actions.insert(0, self.still_no_quorum_guard());
         }
         steps.extend([block, stop]);
-        steps.extend(self.cold_copy_step());
-        steps.extend(self.snapshot_step()?);
-        steps.push(self.prepare_step().with_role(StepRole::Prepare));
+        steps.extend(self.prepare_steps()?);
         steps.extend(self.certificate_step());
         steps.extend(self.restore.swap_data_steps());
         let (mut open, excluded) = (self.restore.open_to_clients_steps(), self.excluded_target());
@@ -213,34 +197,48 @@ impl RecoveryPlanBuilder<'_> {
         )
     }
 
-    /// Makes a cold copy on every reachable host. An unreadable disk is tolerated except on the source host.
-    fn cold_copy_step(&self) -> Option<Step> {
-        let token = self.restore.token;
-        let included = self.restore.members.iter().zip(&self.member_data).filter_map(|(restore, data)| {
-            let (seconds, required) =
-                (processing_timeout_seconds((*data)?.bytes.0), self.source.required_data(&restore.member_host.host.id));
-            Some(restore.lane(cold_copy(restore.spec.data_dir, restore.spec.wal_dir, token, seconds, required)))
-        });
-        let excluded = self.excluded.iter().filter(|excluded| excluded.has_data);
-        let excluded = excluded.map(|excluded| {
-            let seconds = processing_timeout_seconds(excluded.bytes);
-            excluded.lane(cold_copy(&excluded.member.data_dir, excluded.wal_dir, token, seconds, RequiredData::Nothing))
-        });
-        let lanes: Vec<Lane> = included.chain(excluded).collect();
-        let title = "Make a backup copy of the existing data";
-        (!lanes.is_empty()).then(|| Step::new("copy", title, lanes))
+    /// The other hosts get the database that the source host has restored. Only that file is final: a temporary etcd that
+    /// runs again after a reboot can give another result, for example if a lease expires.
+    fn prepare_steps(&self) -> Result<Vec<Step>, String> {
+        let (host, temp_etcd) = match &self.source {
+            DataSource::Vault { snapshot, has_checksum } => {
+                return Ok(vec![self.restore.prepare_step(snapshot, *has_checksum)]);
+            }
+            DataSource::DatabaseAndWal { host, temp_etcd } => (host, Some(&**temp_etcd)),
+            DataSource::Database { host } => (host, None),
+        };
+        // A check fails if the source cannot take part, and the plan is still shown.
+        let Ok(source) = self.member_restore(host) else { return Ok(Vec::new()) };
+
+        let work = rescue::restore_own_data(&source.spec, temp_etcd, processing_timeout_seconds(self.source_bytes))?;
+        let name = &source.member_host.member.name;
+        let title = match temp_etcd {
+            Some(_) => format!("Replay a copy of {name}'s data with a temporary etcd, and restore the result"),
+            None => format!("Restore a copy of {name}'s database next to the existing data"),
+        };
+        let mut steps = vec![Step::new("prepare", title, vec![source.lane(work)])];
+
+        let others = self.restore.members.iter().filter(|restore| restore.member_host.host.id != *host);
+        let lanes: Vec<Lane> = others.map(|restore| self.distribution_lane(source, restore)).collect();
+        let title = "Copy the restored database to the other hosts and restore it next to the existing data";
+        steps.extend((!lanes.is_empty()).then(|| Step::new("distribute", title, lanes)));
+        Ok(steps.into_iter().map(|step| step.with_role(StepRole::Prepare)).collect())
     }
 
-    fn snapshot_step(&self) -> Result<Option<Step>, String> {
-        let DataSource::DatabaseAndWal { host, temp_etcd } = &self.source else { return Ok(None) };
-        let restore = self.member_restore(host)?;
-        let lane = Lane {
-            unless: Some(Condition::exists(&temp_etcd.snapshot_path())),
-            ..restore.lane(temp_etcd.save_snapshot()?)
+    fn distribution_lane(&self, source: &MemberRestore<'_>, restore: &MemberRestore<'_>) -> Lane {
+        // The source's database already has the bumped revision.
+        let spec = RestoreSpec { bump: None, ..restore.spec.clone() };
+        let copy = SnapshotWork::CopyFromHost {
+            from: source.member_host.host.id.clone(),
+            from_name: source.member_host.host.name.clone(),
+            source: source.spec.prepared_database_path(),
+            path: spec.database_path(),
+            deadline_seconds: transfer_timeout_seconds(self.source_bytes),
+            adds_checksum: true,
         };
-        let title =
-            format!("Take a snapshot from a copy of {}'s data with a temporary etcd", restore.member_host.member.name);
-        Ok(Some(Step::new("take", title, vec![lane])))
+        let seconds = processing_timeout_seconds(self.source_bytes);
+        let work = spec.prepare_with_transfer(vec![Effect::Snapshot(copy).into()], seconds, true);
+        Lane { unless: Some(spec.is_prepared()), ..restore.lane(work) }
     }
 
     fn member_restore(&self, host: &HostId) -> Result<&MemberRestore<'_>, String> {
@@ -251,76 +249,18 @@ impl RecoveryPlanBuilder<'_> {
             .ok_or_else(|| "member not found".into())
     }
 
-    fn source_database(&self) -> Option<(&HostId, String, u64)> {
-        let (host, path) = match &self.source {
-            DataSource::Vault { .. } => return None,
-            DataSource::DatabaseAndWal { host, temp_etcd } => (host, temp_etcd.snapshot_path()),
-            DataSource::Database { host } => {
-                let spec = &self.member_restore(host).ok()?.spec;
-                (host, format!("{}/{DATABASE}", cold_copy_path(spec.data_dir, spec.token)))
-            }
-        };
-        let index = self.restore.members.iter().position(|restore| restore.member_host.host.id == *host)?;
-        let bytes = self.member_data.get(index).copied().flatten().map_or(0, |data| data.bytes.0);
-        Some((host, path, bytes))
-    }
-
-    fn prepare_step(&self) -> Step {
-        if let DataSource::Vault { snapshot, has_checksum } = &self.source {
-            return self.restore.prepare_step(snapshot, *has_checksum);
-        }
-        let title = "Copy the recovery source to each host and restore it next to the existing data";
-        self.restore.step_per_member("prepare", title, |restore| {
-            let Some((host, path, bytes)) = self.source_database() else {
-                return restore.lane(ReversibleActions::default());
-            };
-            let mut transfer = vec![self.transfer_action(restore, host, &path, bytes)];
-            // A resumed operation can skip the lane of the temporary etcd.
-            if let DataSource::DatabaseAndWal { temp_etcd, .. } = &self.source
-                && restore.member_host.host.id == *host
-            {
-                transfer.push(temp_etcd.dropped_tail_notice());
-            }
-            // The checksum is unknown at planning time. The file moves only between these hosts, through the console.
-            let work = restore.spec.prepare_with_transfer(transfer, processing_timeout_seconds(bytes), false);
-            Lane { unless: Some(restore.spec.is_prepared()), ..restore.lane(work) }
-        })
-    }
-
-    fn transfer_action(&self, restore: &MemberRestore<'_>, host: &HostId, path: &str, bytes: u64) -> Action {
-        let spec: &RestoreSpec<'_> = &restore.spec;
-        let database = spec.database_path();
-        if restore.member_host.host.id == *host {
-            return match self.source {
-                DataSource::DatabaseAndWal { .. } => rescue::link_for_restore(path, &database),
-                // No program gets the cold copy's own file.
-                _ => rescue::copy_for_restore(path, &database, processing_timeout_seconds(bytes)),
-            };
-        }
-        let name = self.member_restore(host).map_or("", |from| from.member_host.host.name.as_str());
-        Effect::Snapshot(SnapshotWork::CopyFromHost {
-            from: host.clone(),
-            from_name: name.to_owned(),
-            source: path.to_owned(),
-            path: database,
-            deadline_seconds: transfer_timeout_seconds(bytes),
-        })
-        .into()
-    }
-
     fn finish_step(&self) -> Step {
         let snapshot = match &self.source {
             DataSource::Vault { snapshot, .. } => Some(snapshot),
             _ => None,
         };
         let mut step = self.restore.finish_step(snapshot, true);
-        if let DataSource::DatabaseAndWal { host, temp_etcd } = &self.source {
-            let location = self.member_restore(host).map(|restore| LaneLocation::for_host(&restore.member_host.host));
-            let lane =
-                step.lanes.iter_mut().find(|lane| location.as_ref().is_ok_and(|location| lane.location == *location));
-            if let Some(lane) = lane {
-                lane.actions.extend(temp_etcd.clean_up());
-            }
+        if let DataSource::DatabaseAndWal { host, .. } | DataSource::Database { host } = &self.source
+            && let Ok(source) = self.member_restore(host)
+            && let location = LaneLocation::for_host(&source.member_host.host)
+            && let Some(lane) = step.lanes.iter_mut().find(|lane| lane.location == location)
+        {
+            lane.actions.extend(rescue::clean_up(&source.spec));
         }
         step.lanes.extend(self.excluded.iter().map(|member| member.lane(member.retire(self.restore.token))));
         step

@@ -11,6 +11,8 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::operations::restore::RevisionBump;
 
+const WORK_COPY: &str = "/var/lib/etcd/.rescue-20261125-ab12cd34/data/member/snap/db";
+
 fn member_data(term: u64, index: u64) -> SurvivingData {
     SurvivingData {
         last: Some(LogPosition { term: JsonU64(term), index: JsonU64(index) }),
@@ -128,6 +130,11 @@ pub(crate) fn sample_plan() -> Plan {
     plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(2, 3), ..RecoveryRequest::default() })
 }
 
+pub(crate) fn plan_with_two_survivors() -> Plan {
+    let (record, report) = survivor_report(5, 2);
+    plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() })
+}
+
 fn keys(plan: &Plan) -> Vec<&str> {
     plan.steps.iter().map(|step| step.key.as_str()).collect()
 }
@@ -141,13 +148,11 @@ fn to_json(value: &impl serde::Serialize) -> String {
 }
 
 #[test]
-fn recovery_copies_data_first_and_admits_clients_only_after_confirmation() {
+fn recovery_restores_a_copy_and_admits_clients_only_after_confirmation() {
     let plan = sample_plan();
     let expected = [
         "hold",
         "stop",
-        "copy",
-        "take",
         "prepare",
         "set_aside",
         "place",
@@ -165,11 +170,20 @@ fn recovery_copies_data_first_and_admits_clients_only_after_confirmation() {
     assert_eq!(keys(&plan), expected);
     assert!(plan.can_start(), "{:?}", plan.checks);
     assert_eq!((plan.confirm.as_deref(), plan.hosts.as_slice()), (Some("demo"), [host(1).id].as_slice()));
-    assert_eq!(plan.point_of_no_return, Some(13));
+    assert_eq!(plan.point_of_no_return, Some(11));
     assert!(step(&plan, "newer_data").confirmation.is_some() && step(&plan, "open_lab1").confirmation.is_none());
     let prepare = to_json(&step(&plan, "prepare").lanes);
     assert!(prepare.contains("--initial-cluster\",\"lab1=http://10.77.0.11:2380\""), "{prepare}");
-    assert!(prepare.contains(".rescue-20261125-ab12cd34/saved.db"), "{prepare}");
+    assert!(prepare.contains(WORK_COPY), "{prepare}");
+}
+
+#[test]
+fn only_the_job_that_runs_the_temporary_etcd_reads_its_unsynced_result() {
+    let plan = plan_with_two_survivors();
+    let readers = Vec::from_iter(plan.effects().filter(|effect| to_json(effect).contains(WORK_COPY)));
+    let [Effect::Run(run)] = readers[..] else { panic!("{readers:?}") };
+    assert!(run.job && run.argv.iter().any(|argument| argument.contains("systemd-run")), "{run:?}");
+    assert!(force_new_cluster_files(&plan)[0].1.contains("unsafe-no-fsync: true"));
 }
 
 fn force_new_cluster_files(plan: &Plan) -> Vec<(String, String)> {
@@ -202,7 +216,8 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
         assert_eq!(path, format!("{scratch_dir}/etcd.conf"));
         assert!(content.contains(&format!("data-dir: '{scratch_dir}/data'")), "{content}");
         // No other step refers to that file or its data directory.
-        for lane in plan.steps.iter().filter(|step| step.key != "take" && step.key != "note").flat_map(|s| &s.lanes) {
+        for lane in plan.steps.iter().filter(|step| step.key != "prepare" && step.key != "note").flat_map(|s| &s.lanes)
+        {
             assert!(!to_json(&lane.actions).contains(".rescue-20261125-ab12cd34/etcd.conf"), "{lane:?}");
             assert!(!to_json(&lane.actions).contains(".rescue-20261125-ab12cd34/data"), "{lane:?}");
         }
@@ -233,18 +248,18 @@ fn plan_names_the_force_new_cluster_bugs_in_the_temporary_etcd_version() {
 
 #[test]
 fn two_surviving_members_are_both_restored_from_the_longest_wal() {
-    let (record, report) = survivor_report(5, 2);
-    let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
+    let plan = plan_with_two_survivors();
     assert!(plan.can_start(), "{:?}", plan.checks);
     assert!(plan.title.contains("lab2"), "{}", plan.title);
-    assert_eq!(step(&plan, "take").lanes.len(), 1);
-    let lanes: Vec<(&str, bool)> = step(&plan, "prepare")
-        .lanes
-        .iter()
-        .map(|lane| (lane.location.name(), to_json(lane).contains("\"carry\"")))
-        .collect();
-    assert_eq!(lanes, [("lab1", true), ("lab2", false)]);
-    assert_eq!(step(&plan, "copy").lanes.len(), 2);
+    let ([source], [other]) = (&step(&plan, "prepare").lanes[..], &step(&plan, "distribute").lanes[..]) else {
+        panic!("expected one lane in each step")
+    };
+    assert_eq!((source.location.name(), other.location.name()), ("lab2", "lab1"));
+
+    let (source, other) = (to_json(source), to_json(other));
+    assert!(other.contains(r#""source":"/var/lib/etcd/.restore-20261125-ab12cd34/member/snap/db""#), "{other}");
+    assert!(source.contains("--bump-revision") && !other.contains("--bump-revision"), "the revision is bumped once");
+    assert!(other.contains("adds_checksum") && !other.contains("--skip-hash-check"), "{other}");
 }
 
 #[test]
@@ -272,12 +287,12 @@ fn database_and_snapshot_sources_need_no_temporary_etcd() {
         )
     };
     let database = plan_from(RecoverySource::Database { host: host(1).id });
-    assert!(!keys(&database).contains(&"take"));
     let prepare = to_json(&step(&database, "prepare").lanes);
-    assert!(prepare.contains("copy-20261125-ab12cd34/member/snap/db"), "{prepare}");
+    assert!(prepare.contains(WORK_COPY) && !prepare.contains("\"/usr/bin/etcd\""), "{prepare}");
     assert!(prepare.contains("--skip-hash-check"), "{prepare}");
+    assert!(to_json(step(&database, "note")).contains(".rescue-20261125-ab12cd34"));
     let snapshot = plan_from(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() });
-    assert!(keys(&snapshot).starts_with(&["fetch", "hold", "stop", "copy", "prepare"]));
+    assert!(keys(&snapshot).starts_with(&["fetch", "hold", "stop", "prepare"]));
     assert!(keys(&snapshot).contains(&"content"));
     assert!(snapshot.can_start(), "{:?}", snapshot.checks);
 }
@@ -323,7 +338,7 @@ fn temporary_etcd_is_uploaded_while_the_members_stop() {
 
     let archive = ".rescue-20261125-ab12cd34/etcd.tar.gz";
     assert_eq!(stop.location, upload.location);
-    assert!(to_json(&upload.actions).contains(archive) && !to_json(&step(&plan, "take").lanes).contains(archive));
+    assert!(to_json(&upload.actions).contains(archive) && !to_json(&step(&plan, "prepare").lanes).contains(archive));
     assert!(to_json(&upload.undo).contains(r#""rm","-rf","/var/lib/etcd/.rescue-20261125-ab12cd34""#));
 }
 
@@ -391,10 +406,7 @@ fn excluded_reachable_host_is_stopped_and_keeps_its_data() {
     let lanes_of = |key: &str| -> Vec<&Lane> {
         step(&plan, key).lanes.iter().filter(|lane| lane.location == LaneLocation::for_host(&host(1))).collect()
     };
-    assert_eq!(
-        (lanes_of("hold").len(), lanes_of("stop").len(), lanes_of("copy").len(), lanes_of("prepare").len()),
-        (1, 1, 1, 0)
-    );
+    assert_eq!((lanes_of("hold").len(), lanes_of("stop").len(), lanes_of("place").len()), (1, 1, 0));
     let retirement = to_json(&lanes_of("note"));
     assert!(retirement.contains("disable") && retirement.contains("aside-20261125-ab12cd34"), "{retirement}");
     assert_eq!(plan.hosts.len(), 2);
@@ -411,6 +423,7 @@ fn runbook_with_a_host_to_host_copy_is_valid_shell() {
     let check = std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs");
     assert!(check.success(), "{script}");
     assert!(script.contains("carried=$(mktemp)") && script.contains("Open to clients"), "{script}");
+    assert!(script.contains(r#""$checksum" >>"$carried""#), "etcdutl requires the checksum: {script}");
 }
 
 #[test]
@@ -427,7 +440,7 @@ fn member_with_an_unregistered_host_blocks_the_recovery() {
 }
 
 #[test]
-fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
+fn unreadable_data_is_not_used_and_is_reported_as_unreadable() {
     let (record, mut report) = survivor_report(5, 2);
     let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("lab2");
     (second.data, second.problem, second.state) = (None, "Input/output error".into(), SurvivorState::Failed);
@@ -446,10 +459,7 @@ fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
     let lane_count = |key: &str| {
         step(&plan, key).lanes.iter().filter(|lane| lane.location == LaneLocation::for_host(&host(2))).count()
     };
-    assert_eq!(
-        (lane_count("hold"), lane_count("stop"), lane_count("copy"), lane_count("prepare"), lane_count("note")),
-        (1, 1, 0, 0, 1)
-    );
+    assert_eq!((lane_count("hold"), lane_count("stop"), lane_count("prepare"), lane_count("note")), (1, 1, 0, 1));
 }
 
 #[test]
@@ -512,8 +522,8 @@ fn host_to_host_copy_deadline_scales_with_the_size() {
         }
     });
     let plan = plan_for(&record, &report, RecoveryRequest { unfenced: host_ids(3, 5), ..RecoveryRequest::default() });
-    let prepare = to_json(&step(&plan, "prepare").lanes);
-    assert!(prepare.contains("\"deadline_seconds\":10300}"), "{prepare}");
+    let copy = to_json(&step(&plan, "distribute").lanes);
+    assert!(copy.contains("\"deadline_seconds\":10300,"), "{copy}");
 }
 
 #[test]

@@ -120,6 +120,9 @@ pub enum SnapshotWork {
         source: String,
         path: String,
         deadline_seconds: u32,
+        /// Appends etcd's checksum and skips the sync, because etcdutl then rejects a torn file.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        adds_checksum: bool,
     },
     /// Adds the newest of `copies` to the Raft snapshot in `directory` on the lane's host. Copies are missing if the user
     /// has skipped their step.

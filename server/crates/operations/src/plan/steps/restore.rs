@@ -70,6 +70,11 @@ impl RestoreSpec<'_> {
         format!("{}.db", self.prepared_dir())
     }
 
+    /// The database that a successful preparation has restored and synced.
+    pub fn prepared_database_path(&self) -> String {
+        format!("{}/member/snap/db", self.prepared_dir())
+    }
+
     fn prepared_wal_dir(&self) -> Option<String> {
         Some(prepared_dir_in(self.wal_dir?, self.token))
     }
@@ -108,19 +113,29 @@ impl RestoreSpec<'_> {
 
     /// Like `prepare`, for a database that `transfer` stores at [`Self::database_path`].
     pub fn prepare_with_transfer(&self, transfer: Vec<Action>, seconds: u32, has_checksum: bool) -> ReversibleActions {
-        let (database, prepared_dir) = (self.database_path(), self.prepared_dir());
-        let mut actions = transfer;
-        actions.push(self.restore(has_checksum).with_timeout(seconds).as_job().into());
+        let (database, mut actions) = (self.database_path(), transfer);
+        actions.push(self.restore(&[], &database, has_checksum).with_timeout(seconds).as_job().into());
         actions.push(Run::new(["rm", "-f", &database]).into());
+        ReversibleActions { actions, undo: self.discard_prepared() }
+    }
+
+    /// Like `prepare`, for a `database` that exists only while the command `wrapper` runs its remaining arguments.
+    pub fn prepare_through(&self, wrapper: &[String], database: &str, seconds: u32) -> ReversibleActions {
+        let restore = Action::from(self.restore(wrapper, database, false).with_timeout(seconds).as_job());
+        ReversibleActions { actions: vec![restore.unless(self.is_prepared())], undo: self.discard_prepared() }
+    }
+
+    fn discard_prepared(&self) -> Vec<Action> {
+        let (database, prepared_dir) = (self.database_path(), self.prepared_dir());
         let (partial_dir, partial_database) = (format!("{prepared_dir}.part"), format!("{database}.part"));
         let mut undo: Vec<Action> = vec![
             Run::new(["rm", "-rf", &prepared_dir, &partial_dir, &database, &partial_database]).with_timeout(120).into(),
         ];
         undo.extend(self.prepared_wal_dir().map(|wal| Action::from(Run::new(["rm", "-rf", &wal]))));
-        ReversibleActions { actions, undo }
+        undo
     }
 
-    fn restore(&self, has_checksum: bool) -> Run {
+    fn restore(&self, wrapper: &[String], database: &str, has_checksum: bool) -> Run {
         let (prepared_dir, wal) = (self.prepared_dir(), self.prepared_wal_dir());
         let partial_dir = format!("{prepared_dir}.part");
         let shell = [
@@ -134,7 +149,7 @@ impl RestoreSpec<'_> {
             self.owner,
         ];
         let restore_args =
-            ["snapshot", "restore", &self.database_path(), "--data-dir", &partial_dir, "--name", self.name]
+            [self.etcdutl, "snapshot", "restore", database, "--data-dir", &partial_dir, "--name", self.name]
                 .map(str::to_owned);
         let cluster = [
             "--initial-cluster",
@@ -144,7 +159,8 @@ impl RestoreSpec<'_> {
             "--initial-advertise-peer-urls",
             self.peer_url,
         ];
-        let mut argv: Vec<String> = shell.into_iter().chain([self.etcdutl]).map(str::to_owned).collect();
+        let mut argv: Vec<String> = shell.into_iter().map(str::to_owned).collect();
+        argv.extend_from_slice(wrapper);
         argv.extend(restore_args);
         argv.extend(cluster.map(str::to_owned));
         argv.extend(wal.into_iter().flat_map(|wal| ["--wal-dir".to_owned(), wal]));
@@ -152,7 +168,7 @@ impl RestoreSpec<'_> {
             argv.extend(["--bump-revision".to_owned(), bump.to_string(), "--mark-compacted".to_owned()]);
         }
         if !has_checksum {
-            // A copied database has no etcd checksum. The console's checksum was verified just before.
+            // A copied database has no etcd checksum. It was verified or copied just before.
             argv.push("--skip-hash-check".to_owned());
         }
         Run::new(argv)

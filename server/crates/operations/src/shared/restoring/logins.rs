@@ -57,11 +57,12 @@ pub(crate) async fn raised_index(
 /// Adds the step that raises the index, right after the snapshot is restored. It cannot be skipped, because the members
 /// would then differ.
 pub(crate) fn add_step(plan: &mut Plan, members: &[MemberDirectories<'_>], token: &str, index: JsonU64) {
-    let Some(position) = plan.steps_with(StepRole::Prepare).next() else { return };
+    let Some(position) = plan.steps_with(StepRole::Prepare).next_back() else { return };
     let lanes = members.iter().map(|member| {
         Lane::new(LaneLocation::for_host(member.host), raise_raft_index(member.data, member.wal, token, index))
     });
-    let is_restored = |lane: &Lane| plan.steps[position].lanes.iter().any(|other| other.location == lane.location);
+    let restored = Vec::from_iter(plan.steps_with(StepRole::Prepare).flat_map(|index| &plan.steps[index].lanes));
+    let is_restored = |lane: &Lane| restored.iter().any(|other| other.location == lane.location);
     let step =
         Step::new("raise_index", "Raise the Raft index of the restored data", lanes.filter(is_restored).collect());
 
@@ -118,6 +119,13 @@ mod tests {
             let expected = r#""snap_dir":"/data/.restore-tok/member/snap","wal_dir":"/wal/.restore-tok","index":"77""#;
             assert!(raise.lanes.iter().all(|lane| serde_json::to_string(lane).unwrap().contains(expected)));
         }
+    }
+
+    #[test]
+    fn recovery_raises_the_index_on_all_survivors_after_the_source_is_copied() {
+        let plan = raised(quorum_recovery::tests::plan_with_two_survivors(), 77);
+        let position = plan.steps.iter().position(|step| step.key == "raise_index").expect("a step");
+        assert_eq!((plan.steps[position - 1].key.as_str(), plan.steps[position].lanes.len()), ("distribute", 2));
     }
 
     #[test]

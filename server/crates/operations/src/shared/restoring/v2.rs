@@ -74,10 +74,10 @@ impl<'a> V2Carry<'a> {
             let sources = survivors.iter().filter_map(|survivor| {
                 let member = *members.iter().find(|member| member.at.member.name == survivor.member)?;
                 let data = survivor.data.as_ref().filter(|data| data.is_usable())?;
-                // A recovery has also made a cold copy and two copies of the database.
+                // The recovery has restored the database by then.
                 let database = self.snapshot.map_or(0, |snapshot| snapshot.bytes.0).max(data.db_bytes.0);
                 let wal_commit = data.wal_commit.clone().filter(|_| !standalone.contains(&survivor.member));
-                Some(Source { member, needed_bytes: 2 * (data.bytes.0 + database), wal_commit })
+                Some(Source { member, needed_bytes: data.bytes.0 + database, wal_commit })
             });
             let source = sources.min_by_key(|source| Some(&source.member.at.host.id) != source_host);
             self.add_steps(&mut plan, &members, source.as_slice());

@@ -98,7 +98,7 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
             &report,
             RecoveryRequest { unfenced: host_ids(3, 3), left_out, ..RecoveryRequest::default() },
         );
-        assert!(!to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""), "lab2 is not restored");
+        assert!(!to_json(&step(&plan, "place").lanes).contains("\"lab2\""), "lab2 is not restored");
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
     };
@@ -117,23 +117,21 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
 }
 
 #[test]
-fn failed_data_copy_is_tolerated_except_on_the_recovery_source_host() {
+fn only_the_data_of_the_recovery_source_is_read() {
     let (record, report) = survivor_report(5, 2);
-    let copy_required_per_host = |source: RecoverySource| -> Vec<bool> {
+    let reading_hosts = |source: RecoverySource| -> Vec<String> {
         let plan = plan_for(
             &record,
             &report,
             RecoveryRequest { source: Some(source), unfenced: host_ids(3, 5), ..RecoveryRequest::default() },
         );
-        let lanes = step(&plan, "copy").lanes.iter();
-        lanes.map(|lane| !to_json(lane).contains("the original stays in place until it is moved aside")).collect()
+        let lanes = plan.steps.iter().flat_map(|step| &step.lanes);
+        let reading = lanes.filter(|lane| to_json(lane).contains("\"/var/lib/etcd/member/snap\""));
+        reading.map(|lane| lane.location.name().to_owned()).collect()
     };
-    assert_eq!(copy_required_per_host(RecoverySource::Survivor { host: host(2).id }), [false, true]);
-    assert_eq!(copy_required_per_host(RecoverySource::Database { host: host(1).id }), [true, false]);
-    assert_eq!(
-        copy_required_per_host(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }),
-        [false, false]
-    );
+    assert_eq!(reading_hosts(RecoverySource::Survivor { host: host(2).id }), ["lab2"]);
+    assert_eq!(reading_hosts(RecoverySource::Database { host: host(1).id }), ["lab1"]);
+    assert_eq!(reading_hosts(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }), [""; 0]);
 }
 
 #[test]

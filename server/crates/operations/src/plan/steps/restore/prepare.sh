@@ -6,6 +6,8 @@ set -eu
 part=$1 ready=$2 wal=$3 owner=$4
 shift 4
 
+# A job runs again after a reboot, even if it had finished.
+[ ! -e "$ready" ] || exit 0
 rm -rf -- "$part" ${wal:+"$wal"}
 "$@"
 chown -R -- "$owner" "$part" ${wal:+"$wal"}

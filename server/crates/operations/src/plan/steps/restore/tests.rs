@@ -27,7 +27,7 @@ fn to_json(value: &impl serde::Serialize) -> String {
 
 #[test]
 fn restore_command_has_the_new_cluster_flags() {
-    let argv = spec(None, Some(7)).restore(true).argv;
+    let argv = spec(None, Some(7)).restore(&[], "/var/lib/etcd/.restore-tok.db", true).argv;
     let start = argv.iter().position(|arg| arg == "/usr/bin/etcdutl").expect("etcdutl");
     assert_eq!(
         argv[start..].join(" "),
@@ -35,7 +35,7 @@ fn restore_command_has_the_new_cluster_flags() {
          --name lab1 --initial-cluster lab1=http://10.77.0.11:2380 --initial-cluster-token tok \
          --initial-advertise-peer-urls http://10.77.0.11:2380 --bump-revision 7 --mark-compacted"
     );
-    let copied = spec(Some("/wal"), None).restore(false).argv.join(" ");
+    let copied = spec(Some("/wal"), None).restore(&[], "/db", false).argv.join(" ");
     assert!(copied.ends_with("--wal-dir /wal/.restore-tok --skip-hash-check"), "{copied}");
 }
 
@@ -77,6 +77,15 @@ fn every_script_is_valid_shell() {
         let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
         assert!(check.success(), "{script}");
     }
+}
+
+#[test]
+fn repeated_job_keeps_the_data_that_it_has_prepared() {
+    let dir = tempfile::tempdir().expect("a directory");
+    ["ready", "wal"].iter().for_each(|name| std::fs::create_dir(dir.path().join(name)).expect("made"));
+    let arguments = ["-c", RESTORE_SCRIPT, "sh", "part", "ready", "wal", "0:0", "false"];
+    let status = std::process::Command::new("sh").args(arguments).current_dir(dir.path()).status().expect("sh runs");
+    assert!(status.success() && dir.path().join("wal").exists());
 }
 
 #[test]
