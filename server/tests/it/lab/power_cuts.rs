@@ -1,5 +1,6 @@
 //! Power cuts of the console and the hosts, on disks that lose unsynced data.
 
+mod recovery;
 mod soak;
 
 use super::cluster::LabCluster;
