@@ -311,6 +311,7 @@ pub(crate) fn plan() -> PlanView {
         warnings: vec!["Plain http".into()],
         notes: Vec::new(),
         point_of_no_return: Some(1),
+        rollback_harm: None,
         expected_seconds: 6,
         runbook: "#!/bin/bash\n".into(),
         class: OperationClass::Dangerous,

@@ -55,6 +55,9 @@ calls! {
     /// Continues a waiting operation, although the check named `accept` fails.
     admin fn proceed_accepting(id: OperationId, accept: String) -> OperationSummary;
 
+    /// Rolls back an operation, and accepts the losses that `accept` names.
+    admin fn roll_back(id: OperationId, accept: Vec<String>) -> OperationSummary;
+
     /// Ends a host's maintenance, although its updates require a reboot.
     operator fn proceed_without_reboot(id: OperationId) -> OperationSummary;
 }

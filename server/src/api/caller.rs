@@ -7,6 +7,7 @@ use crate::api::problem::ApiProblem;
 use crate::http::peer::client_address;
 use crate::state::AppState;
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request, State};
 use axum::middleware::Next;
@@ -102,21 +103,39 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, ApiProblem> {
         let result = Json::<T>::from_request(request, state).await;
-        result.map(|Json(value)| Self(value)).map_err(|rejection| {
-            let title = match &rejection {
-                JsonRejection::MissingJsonContentType(_) => "Send JSON with Content-Type: application/json",
-                JsonRejection::BytesRejection(_) => "The request body is too large or incomplete",
-                _ => "Invalid JSON request body",
-            };
-            // Report only the field. serde's message quotes the value that failed to parse, which could be a secret in
-            // the wrong field.
-            let detail = match &rejection {
-                JsonRejection::JsonDataError(error) => describe_invalid_field(&error.body_text()),
-                _ => String::new(),
-            };
-            Problem::new(ProblemKind::Invalid, title).with_detail(detail).into()
-        })
+        result.map(|Json(value)| Self(value)).map_err(|rejection| invalid_body(&rejection))
     }
+}
+
+/// A JSON body that can be empty or null, in which case it has the default value.
+pub struct OptionalBody<T>(pub T);
+
+impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalBody<T> {
+    type Rejection = ApiProblem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiProblem> {
+        let bytes = Bytes::from_request(request, state).await.map_err(|rejection| invalid_body(&rejection.into()))?;
+        if bytes.trim_ascii().is_empty() {
+            return Ok(Self(T::default()));
+        }
+        let Json(value) = Json::<Option<T>>::from_bytes(&bytes).map_err(|rejection| invalid_body(&rejection))?;
+        Ok(Self(value.unwrap_or_default()))
+    }
+}
+
+fn invalid_body(rejection: &JsonRejection) -> ApiProblem {
+    let title = match rejection {
+        JsonRejection::MissingJsonContentType(_) => "Send JSON with Content-Type: application/json",
+        JsonRejection::BytesRejection(_) => "The request body is too large or incomplete",
+        _ => "Invalid JSON request body",
+    };
+    // Report only the field. serde's message quotes the value that failed to parse, which could be a secret in the
+    // wrong field.
+    let detail = match rejection {
+        JsonRejection::JsonDataError(error) => describe_invalid_field(&error.body_text()),
+        _ => String::new(),
+    };
+    Problem::new(ProblemKind::Invalid, title).with_detail(detail).into()
 }
 
 /// Reduces a serde error such as `hosts[0].target: invalid type: …` to a message that names the field but no value.

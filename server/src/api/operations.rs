@@ -1,6 +1,6 @@
 //! `/api/v1/operations`: starting, monitoring and controlling operations of every kind.
 
-use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::caller::{Body, Caller, Id, OptionalBody, Params};
 use crate::api::problem::{self, ApiProblem, ProblemBody};
 use crate::events;
 use crate::state::AppState;
@@ -16,7 +16,7 @@ use quorate_domain::operations::{OperationAction, OperationDetail, OperationSumm
 use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use utoipa::IntoParams;
+use utoipa::{IntoParams, ToSchema};
 
 /// Query parameters for listing operations.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -242,6 +242,31 @@ pub async fn proceed_operation(
     }
 }
 
+/// Options of a rollback.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RollbackOptions {
+    /// `rollback_loss` accepts the loss in the plan's `rollback_harm`.
+    #[serde(default)]
+    pub accept: Vec<String>,
+}
+
+/// Roll back an operation
+///
+/// Rolls back all reversible steps. The body is optional. If the plan has `rollback_harm` and a step with rollback
+/// actions has begun, the request returns 409 unless it accepts `rollback_loss`.
+#[utoipa::path(post, path = "/api/v1/operations/{id}/undo", tag = "operations", params(("id" = OperationId, Path)),
+    request_body(content = Option<RollbackOptions>, example = json!({})),
+    responses((status = 200, body = OperationSummary)))]
+pub async fn undo_operation(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<OperationId>,
+    OptionalBody(RollbackOptions { accept }): OptionalBody<RollbackOptions>,
+) -> Result<Json<OperationSummary>, ApiProblem> {
+    Ok(Json(state.console.operations.roll_back(&caller.0, &id, &accept).await?))
+}
+
 macro_rules! operation_action_handlers {
     ($($(#[$doc:meta])* $name:ident $path:literal $action:ident;)+) => {
         $(
@@ -268,10 +293,6 @@ operation_action_handlers! {
     ///
     /// Available only if the plan allows the step to be skipped.
     skip_operation_step "/api/v1/operations/{id}/skip" Skip;
-    /// Roll back an operation
-    ///
-    /// Rolls back all reversible steps.
-    undo_operation "/api/v1/operations/{id}/undo" Undo;
     /// Cancel an operation
     ///
     /// Stops before the next step. Bulk key changes and long waits are interrupted within the step.

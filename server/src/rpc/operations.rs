@@ -76,6 +76,10 @@ impl Calls for RequestContext {
         Ok(self.console.operations.proceed_accepting(self.actor()?, &id, &accept).await?)
     }
 
+    async fn roll_back(&self, id: OperationId, accept: Vec<String>) -> Result<OperationSummary, Problem> {
+        Ok(self.console.operations.roll_back(self.actor()?, &id, &accept).await?)
+    }
+
     async fn proceed_without_reboot(&self, id: OperationId) -> Result<OperationSummary, Problem> {
         Ok(self.console.operations.proceed_without_reboot(self.actor()?, &id).await?)
     }

@@ -5,6 +5,7 @@ mod backup_log;
 mod check;
 mod faults;
 mod losses;
+mod rollback;
 mod space;
 
 use crate::support::{Api, App, assert_contains_all, until};

@@ -124,7 +124,8 @@ pub(super) fn way_back(plan: &PlanView) -> String {
             None => format!("You can roll back only before step {}, “{}”.", limit + 1, step.title),
         },
     };
-    format!("{rollback} {}", kind.map_or("", |kind| kind_texts(kind).1)).trim().to_owned()
+    let harm = plan.rollback_harm.as_ref().map(|harm| format!(" {harm} You must accept that loss to roll back."));
+    format!("{rollback}{} {}", harm.unwrap_or_default(), kind.map_or("", |kind| kind_texts(kind).1)).trim().to_owned()
 }
 
 #[cfg(test)]
@@ -153,6 +154,11 @@ mod tests {
         assert_eq!(way_back(&plan), "You can roll back until you select “Open”.");
         plan.point_of_no_return = None;
         assert_eq!(way_back(&plan), "You can roll back until it finishes.");
+
+        plan.rollback_harm = Some("A rollback deletes 1 claim.".into());
+        assert!(
+            way_back(&plan).ends_with("finishes. A rollback deletes 1 claim. You must accept that loss to roll back.")
+        );
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::clock::Clock;
 use crate::components::clusters::context::cluster_context;
 use crate::components::clusters::pending_operation::OLD_QUORUM_ADVICE;
 use crate::components::display::{Note, ProblemBox, Tone, badge, copy_text, time};
-use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, ConfirmDialog, link_button};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
@@ -25,6 +25,7 @@ use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::monitoring::findings::has_old_quorum_returned;
+use quorate_domain::operations::acceptance::ROLLBACK_LOSS;
 use quorate_domain::operations::followup::{ApplicationStatus, ApplicationVerdicts};
 use quorate_domain::operations::plan::PlanView;
 use quorate_domain::operations::{
@@ -394,6 +395,15 @@ fn arrange_actions(
     offered.partition(|action| !is_waiting || *action != OperationAction::FinishManually)
 }
 
+fn loss_acceptance(harm: &str, is_accepted: RwSignal<bool>) -> AnyView {
+    let harm = message(harm);
+    view! {
+        <Note tone=Tone::Bad title="The rollback causes a loss"><p>{harm}</p></Note>
+        <CheckBox label=ROLLBACK_LOSS.label name=ROLLBACK_LOSS.check.name() value=is_accepted/>
+    }
+    .boxed()
+}
+
 #[component]
 fn OperationActions(
     run: RwSignal<LiveOperation>,
@@ -411,6 +421,12 @@ fn OperationActions(
     let live = LiveStore::get();
     let confirming = RwSignal::new(None::<OperationAction>);
     let open = RwSignal::new(false);
+    let accepts_loss = RwSignal::new(false);
+    let harm = memo(move || {
+        let is_rollback = confirming.get() == Some(OperationAction::Undo);
+        run.with(|r| r.detail.rollback_harm().filter(|_| is_rollback).map(str::to_owned))
+    });
+    let lacks_acceptance = memo(move || harm.with(Option::is_some) && !accepts_loss.get());
     let (lock, accept_cut_off) = (id.clone(), accept_button(id.clone(), task, refetch));
     let skip_reboot = Callback::new(move |()| {
         let lock = lock.clone();
@@ -426,9 +442,14 @@ fn OperationActions(
     };
     let apply_action = Callback::new(move |action: OperationAction| {
         let id = id.clone();
+        let is_accepted = action == OperationAction::Undo && accepts_loss.get_untracked();
         open.set(false);
         task.run(move || async move {
-            let summary = rpc::operations::apply_action(id, action).await?;
+            let summary = if is_accepted {
+                rpc::operations::roll_back(id, vec![ROLLBACK_LOSS.check.name().to_owned()]).await?
+            } else {
+                rpc::operations::apply_action(id, action).await?
+            };
             // The event stream also reports the change. Refetch so that the page is correct even without the stream.
             if !summary.state.is_active() || live.is_offline() {
                 refetch.try_run(());
@@ -442,6 +463,7 @@ fn OperationActions(
                 apply_action.try_run(action);
             } else {
                 confirming.set(Some(action));
+                accepts_loss.set(false);
                 open.set(true);
             }
         })
@@ -509,8 +531,9 @@ fn OperationActions(
         <ProblemBox problem=task.problem/>
         {move || pending_reboot.with(Option::is_some).then(skip_reboot_button)}
         {accept_cut_off}
-        <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" variant=ButtonVariant::Destructive on_confirm=on_confirm>
+        <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" variant=ButtonVariant::Destructive disabled=lacks_acceptance on_confirm=on_confirm>
             <p>{move || message(&explanation())}</p>
+            {move || harm.get().map(|harm| loss_acceptance(&harm, accepts_loss))}
         </ConfirmDialog>
     }
     .boxed()

@@ -32,8 +32,8 @@ use crate::hosts::Hosts;
 use crate::keys::Keys;
 use crate::pki::Pki;
 use authorize::cluster_in_params;
-use quorate_domain::operations::acceptance::{ACCEPT, Acceptance};
-use quorate_operations::engine::{parse_plan, remaining_runbook};
+use quorate_domain::operations::acceptance::{ACCEPT, Acceptance, ROLLBACK_LOSS};
+use quorate_operations::engine::{PreparedAction, parse_plan, remaining_runbook};
 use quorate_operations::plan::StepRole;
 use quorate_operations::{Engine, Planner};
 use redaction::{Redaction, redact_stored_plan};
@@ -354,6 +354,19 @@ impl Operations {
         self.authorize_and_apply(actor, id, OperationAction::Proceed, true, Some(accept)).await
     }
 
+    /// Rolls back an operation. `accept` is empty, or accepts the loss that its plan names.
+    pub async fn roll_back(
+        &self,
+        actor: &Actor,
+        id: &OperationId,
+        accept: &[String],
+    ) -> Result<OperationSummary, CoreError> {
+        if accept.iter().any(|name| name != ROLLBACK_LOSS.check.name()) {
+            return Err(Problem::field(ACCEPT, format!("Use {}", ROLLBACK_LOSS.check.name())).into());
+        }
+        self.authorize_and_apply(actor, id, OperationAction::Undo, false, accept.first().map(String::as_str)).await
+    }
+
     async fn authorize_and_apply(
         &self,
         actor: &Actor,
@@ -406,19 +419,20 @@ impl Operations {
         if needs_reboot_check {
             self.refuse_before_required_reboot(id).await?;
         }
-        let object = match choice {
-            OperationAction::Proceed => self.check_tls_clients(&actor.rights, &row, accept).await?,
-            _ => row.title.clone(),
-        };
+        if choice == OperationAction::Proceed {
+            self.check_tls_clients(&actor.rights, &row, accept).await?;
+        }
+        let object = accept.map_or_else(|| row.title.clone(), |name| format!("{} (accepted: {name})", row.title));
         let action = format!("operation.{}", choice.as_str().replace('-', "_"));
-        self.apply_action_as(&row, choice, &actor.label(), AuditDraft::by(actor, &action, &object)).await?;
+        let accepts_loss = accept == Some(ROLLBACK_LOSS.check.name());
+        let prepared = self.engine()?.prepare_action(&row, choice).await?.accepting_loss(accepts_loss);
+        self.commit_action(&row, prepared, &actor.label(), AuditDraft::by(actor, &action, &object)).await?;
         let mut summary = self.operation_summary(id).await?;
         summary.reason = Redaction::of(&actor.rights, &summary).text(&summary.reason);
         Ok(summary)
     }
 
-    /// Stores an action with its audit record and resumes the engine. Returns `Conflict` if the action is not available
-    /// now.
+    /// Applies an action that needs no further authorization, and accepts nothing.
     pub(crate) async fn apply_action_as(
         &self,
         row: &OperationRow,
@@ -426,8 +440,20 @@ impl Operations {
         actor: &str,
         draft: AuditDraft,
     ) -> Result<(), CoreError> {
+        let action = self.engine()?.prepare_action(row, choice).await?;
+        self.commit_action(row, action, actor, draft).await
+    }
+
+    /// Stores an action with its audit record and resumes the engine. Returns `Conflict` if the action is not available
+    /// now.
+    async fn commit_action(
+        &self,
+        row: &OperationRow,
+        action: PreparedAction,
+        actor: &str,
+        draft: AuditDraft,
+    ) -> Result<(), CoreError> {
         let engine = self.engine()?;
-        let action = engine.prepare_action(row, choice).await?;
         let mut tx = self.store.begin().await?;
         let (entry, progress) = engine.apply_action(&mut tx, row, action, actor).await?;
         draft.detail(row.id.as_str()).write(&mut tx, self.clock.now()).await?;

@@ -396,6 +396,15 @@ pub struct OperationDetail {
     pub closed_since: Option<Timestamp>,
 }
 
+impl OperationDetail {
+    /// The loss that a rollback request must accept now.
+    pub fn rollback_harm(&self) -> Option<&str> {
+        let progress = Progress { state: self.summary.state, steps: self.steps.clone() };
+        let has_actions = |step: usize| self.plan.steps.get(step).is_some_and(|step| !step.undo.is_empty());
+        self.plan.rollback_harm.as_deref().filter(|_| progress.would_begin_rollback(has_actions))
+    }
+}
+
 /// A line of output from a step or from the console.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -43,6 +43,7 @@ mod lanes;
 mod outcome;
 mod output;
 mod remaining;
+mod rollback_harm;
 mod soak;
 #[cfg(test)]
 mod suite;
@@ -365,7 +366,7 @@ impl Engine {
 
     async fn run_next_step(&self, row: &OperationRow, progress: &Progress) -> Result<PassOutcome, OperationError> {
         let Some(step) = progress.next_step() else { return Ok(PassOutcome::Idle) };
-        let plan = parse_plan(row)?;
+        let plan = parse_plan(row)?.without_harmful_automatic_rollback();
         if let (Some(confirmation), StepState::Waiting) = (&plan.steps[step].confirmation, progress.steps[step]) {
             let prompt = format!("{} {}", self.0.store.operation_notice(&row.id).await?, confirmation.prompt);
             self.log(&row.id, step, LogKind::Paused, prompt.trim_start()).await?;

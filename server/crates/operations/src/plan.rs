@@ -156,6 +156,10 @@ pub struct Plan {
     /// A failed step starts the rollback instead of pausing the operation. Such a plan has no point of no return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolls_back: bool,
+    /// The loss that a rollback causes, in whole sentences that name no keys. Such a plan never rolls itself back, and
+    /// the user must accept the loss. It is wording, so the digest omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_harm: Option<String>,
     /// The members with which the engine compares the outcome.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members_before: Vec<MemberBefore>,
@@ -195,6 +199,7 @@ impl Plan {
             recovered_revision: None,
             raft_index: None,
             rolls_back: false,
+            rollback_harm: None,
             members_before: Vec::new(),
         }
     }

@@ -155,6 +155,7 @@ fn describe_plan(plan: &PlanView, verbose: bool) -> String {
     for warning in &plan.warnings {
         lines.push(format!("{}: {warning}", if plan.notes.contains(warning) { "Note" } else { "Warning" }));
     }
+    lines.extend(plan.rollback_harm.as_deref().map(operation::rollback_harm_line));
     lines.join("\n")
 }
 

@@ -7,7 +7,7 @@ use super::names;
 use super::print::{self, Format, table};
 use clap::{Args, Subcommand};
 use quorate_domain::OperationId;
-use quorate_domain::operations::acceptance::PLAIN_HTTP_CLIENTS;
+use quorate_domain::operations::acceptance::{PLAIN_HTTP_CLIENTS, ROLLBACK_LOSS};
 use quorate_domain::operations::clients::ClientSurvey;
 use quorate_domain::operations::followup::{ApplicationStatus, ApplicationVerdicts};
 use quorate_domain::operations::{OperationAction, OperationDetail, OperationState, OperationSummary, StepState};
@@ -34,7 +34,13 @@ pub(super) enum OperationCommand {
     /// Skip the failed step of a paused operation, if the plan allows it
     Skip(ActionArgs),
     /// Roll back an operation
-    Rollback(ActionArgs),
+    Rollback {
+        #[command(flatten)]
+        args: ActionArgs,
+        /// Accept the loss that the rollback causes
+        #[arg(long, value_name = "CHECK", value_parser = [ROLLBACK_LOSS.check.name()])]
+        accept: Option<String>,
+    },
     /// Start the step that awaits confirmation
     Continue {
         #[command(flatten)]
@@ -65,7 +71,7 @@ pub(super) struct ActionArgs {
 
 impl OperationCommand {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
-        let mut query = String::new();
+        let (mut query, mut body) = (String::new(), json!({}));
         let (args, action, expected_state) = match self {
             Self::List { cluster } => {
                 let operations = list(client, cluster.as_deref(), true).await?;
@@ -104,7 +110,10 @@ impl OperationCommand {
             }
             Self::Retry(args) => (args, OperationAction::Retry, OperationState::Done),
             Self::Skip(args) => (args, OperationAction::Skip, OperationState::Done),
-            Self::Rollback(args) => (args, OperationAction::Undo, OperationState::RolledBack),
+            Self::Rollback { args, accept } => {
+                body = json!({"accept": accept.as_slice()});
+                (args, OperationAction::Undo, OperationState::RolledBack)
+            }
             Self::Continue { args, accept } => {
                 query = accept.map(|check| format!("?accept={check}")).unwrap_or_default();
                 (args, OperationAction::Proceed, OperationState::Done)
@@ -128,7 +137,7 @@ impl OperationCommand {
         }
         args.confirm.prompt_for_confirmation(None)?;
         let path = format!("/operations/{id}/{}{query}", action.as_str());
-        client.post::<OperationSummary>(&path, &json!({})).await.map_err(Failure::with_accept_flag)?;
+        client.post::<OperationSummary>(&path, &body).await.map_err(Failure::with_accept_flag)?;
         follow(client, format, id, expected_state).await.map(|_| ())
     }
 }
@@ -267,7 +276,13 @@ fn format_summary(summary: &OperationSummary) -> String {
 fn format_detail(detail: &OperationDetail) -> String {
     let mut lines = vec![format_summary(&detail.summary), String::new()];
     lines.extend(detail.steps.iter().enumerate().map(|(index, state)| step_line(detail, index, *state)));
+    let harm = detail.rollback_harm().filter(|_| detail.choices.contains(&OperationAction::Undo));
+    lines.extend(harm.map(rollback_harm_line));
     lines.join("\n")
+}
+
+pub(super) fn rollback_harm_line(harm: &str) -> String {
+    format!("\nA rollback needs --accept {}. {harm}", ROLLBACK_LOSS.check.name())
 }
 
 fn step_line(detail: &OperationDetail, index: usize, state: StepState) -> String {

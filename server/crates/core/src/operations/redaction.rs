@@ -209,6 +209,7 @@ mod tests {
             warnings: vec!["Deletes 1 of the keys that start with /pay/".into()],
             notes: vec!["Deletes 1 of the keys that start with /pay/".into()],
             point_of_no_return: None,
+            rollback_harm: None,
             expected_seconds: 1,
             runbook: "echo /pay/".into(),
             class: OperationClass::Guarded,

@@ -438,6 +438,7 @@ mod tests {
             recovered_revision: None,
             raft_index: None,
             rolls_back: false,
+            rollback_harm: None,
             members_before: Vec::new(),
             other_clusters: Vec::new(),
             expected_seconds: 1,

@@ -24,24 +24,23 @@ impl Operations {
         self.survey_tls_clients(&permit.actor().rights, id).await?.ok_or_else(is_not_waiting)
     }
 
-    /// Refuses a confirmation that would cut off a client, unless `accept` names that check. Returns the object of the
-    /// audit record.
+    /// Refuses a confirmation that would cut off a client, unless `accept` names that check.
     pub(super) async fn check_tls_clients(
         &self,
         rights: &Rights,
         row: &OperationRow,
         accept: Option<&str>,
-    ) -> Result<String, CoreError> {
+    ) -> Result<(), CoreError> {
         if let Some(name) = accept {
             if name != PLAIN_HTTP_CLIENTS.check.name() || row.kind != OperationKind::EnableTls.name() {
                 let message = format!("Only enable_tls has a check to accept: {}", PLAIN_HTTP_CLIENTS.check.name());
                 return Err(Problem::field(ACCEPT, message).into());
             }
-            return Ok(format!("{} (accepted: {name})", row.title));
+            return Ok(());
         }
 
         let failure = self.survey_tls_clients(rights, &row.id).await?.and_then(|survey| survey.check());
-        let Some(check) = failure else { return Ok(row.title.clone()) };
+        let Some(check) = failure else { return Ok(()) };
         let problem = Problem { kind: ProblemKind::Conflict, ..Problem::field(ACCEPT, check.message) };
         Err(problem.with_detail(format!("{}.", check.advice)).into())
     }

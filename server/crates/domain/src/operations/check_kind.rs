@@ -135,6 +135,9 @@ checks! {
     PlainHttpClients = "plain_http_clients", "plain http clients",
         /// It is given with the confirmation, so no plan offers it.
         PLAIN_HTTP_CLIENTS = listed(&[Kind::EnableTls], "Accept that these clients lose access");
+    RollbackLoss = "rollback_loss", "rollback loss",
+        /// It is given with the rollback, so no kind takes it as a parameter.
+        ROLLBACK_LOSS = listed(&[], "Accept this loss");
 
     Access = "access", "access";
     Address = "address", "address";

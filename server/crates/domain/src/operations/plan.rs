@@ -261,6 +261,9 @@ pub struct PlanView {
     pub notes: Vec<String>,
     /// Index of the first step that cannot be rolled back; null if all steps can be.
     pub point_of_no_return: Option<u32>,
+    /// The loss that a rollback causes; null if there is none. Such a rollback must accept `rollback_loss`.
+    #[serde(default)]
+    pub rollback_harm: Option<String>,
     /// Estimated duration in seconds.
     pub expected_seconds: u32,
     /// The plan as a shell script. For a started operation, only the remaining steps.

@@ -31,6 +31,13 @@ impl Progress {
         if rolling_back { self.next_rollback_step() } else { self.next_step() }.unwrap_or(0)
     }
 
+    /// Whether a rollback request would begin to run rollback actions. `has_actions` says whether a step has any.
+    pub fn would_begin_rollback(&self, has_actions: impl Fn(usize) -> bool) -> bool {
+        let has_begun = |state: &StepState| !matches!(state, StepState::Waiting | StepState::Undone);
+        !self.steps.contains(&StepState::UndoFailed)
+            && self.steps.iter().enumerate().any(|(step, state)| has_begun(state) && has_actions(step))
+    }
+
     /// Applies one log entry. An entry in an invalid order returns an error and changes nothing.
     pub fn apply(&mut self, step: usize, kind: LogKind) -> Result<(), String> {
         use LogKind as K;
@@ -179,6 +186,21 @@ mod tests {
         assert!(replay(3, &[&failed_log[..], &[(0, K::UndoStarted)]].concat()).is_err(), "not in reverse order");
         let rollback = [(1, K::UndoStarted), (1, K::UndoFinished), (0, K::UndoStarted), (0, K::UndoFinished)];
         assert_eq!(replay(3, &[&failed_log[..], &rollback[..]].concat()).expect("legal").state, O::RolledBack);
+    }
+
+    #[test]
+    fn rollback_begins_only_after_a_step_with_rollback_actions_and_only_once() {
+        let log = [
+            (0, K::Started),
+            (0, K::Succeeded),
+            (1, K::Started),
+            (1, K::Failed),
+            (1, K::UndoRequested),
+            (1, K::UndoStarted),
+            (1, K::UndoFailed),
+        ];
+        let begins = |entries: usize| replay(2, &log[..entries]).expect("legal").would_begin_rollback(|step| step == 1);
+        assert_eq!([0, 2, 3, 4, 7].map(begins), [false, false, true, true, false]);
     }
 
     #[test]

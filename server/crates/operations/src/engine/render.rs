@@ -23,6 +23,7 @@ pub fn plan_view(plan: &Plan) -> PlanView {
         warnings: [plan.warning_texts(), plan.notes.clone()].concat(),
         notes: plan.notes.clone(),
         point_of_no_return: plan.point_of_no_return,
+        rollback_harm: plan.rollback_harm.clone(),
         expected_seconds: plan.expected_seconds,
         runbook: runbook::render(plan),
         class: plan.class,

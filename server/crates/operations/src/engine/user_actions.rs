@@ -13,6 +13,15 @@ pub struct PreparedAction {
     action: OperationAction,
     /// The result of the outcome check, if the action skips the last step.
     problems: Option<String>,
+    accepts_loss: bool,
+}
+
+impl PreparedAction {
+    /// Whether the user has accepted [`crate::Plan::rollback_harm`].
+    #[must_use]
+    pub fn accepting_loss(self, accepts_loss: bool) -> Self {
+        Self { accepts_loss, ..self }
+    }
 }
 
 #[quorate_macros::boxed_futures]
@@ -31,7 +40,7 @@ impl Engine {
         {
             problems = Some(self.check_outcome(row, &plan, false).await.unwrap_or_else(|error| error.to_string()));
         }
-        Ok(PreparedAction { action, problems })
+        Ok(PreparedAction { action, problems, accepts_loss: false })
     }
 
     /// Appends a user action to the log within `tx`. After the commit, call `publish_action` and `resume`. An operation
@@ -43,7 +52,7 @@ impl Engine {
         prepared: PreparedAction,
         actor: &str,
     ) -> Result<(LogEntry, Progress), OperationError> {
-        let PreparedAction { action, problems } = prepared;
+        let PreparedAction { action, problems, accepts_loss } = prepared;
         let progress = self.progress(row).await?;
         let plan = match runnable_plan(row) {
             Ok(plan) => Some(plan),
@@ -70,6 +79,9 @@ impl Engine {
                     repair.id
                 )));
             }
+        }
+        if let Some(plan) = plan.as_ref().filter(|_| action == OperationAction::Undo && !accepts_loss) {
+            plan.ensure_harmless_rollback(&progress)?;
         }
         let step = progress.next_step().unwrap_or(0);
         let (step, kind) = match action {

@@ -68,6 +68,7 @@ mod tests {
     use quorate_domain::ClusterId;
 
     fn reworded_plan(mut plan: Plan) -> Plan {
+        plan.rollback_harm = Some("A rollback deletes 1 claim.".into());
         for step in &mut plan.steps {
             step.title.push('!');
             step.confirmation.iter_mut().for_each(|confirmation| confirmation.prompt.push('!'));

@@ -39,6 +39,7 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
         recovered_revision: None,
         raft_index: None,
         rolls_back: false,
+        rollback_harm: None,
         members_before: Vec::new(),
         other_clusters: Vec::new(),
         expected_seconds: 1,
