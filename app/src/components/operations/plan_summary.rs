@@ -1,7 +1,7 @@
 //! The outcome of a plan and the way back, in a sentence or two each.
 
 use quorate_domain::operations::OperationKind;
-use quorate_domain::operations::plan::{Check, CheckKind, PlanView, Verdict};
+use quorate_domain::operations::plan::{Check, PlanView};
 
 /// The outcome of a kind, and the remedy when no rollback is available. A text is empty if the plan's title, notes or
 /// warnings already say it, or if there is no remedy.
@@ -86,15 +86,6 @@ fn kind_texts(kind: OperationKind) -> (&'static str, &'static str) {
     }
 }
 
-/// Some passed checks count or name the objects that the plan changes.
-fn preview(check: &Check) -> Option<String> {
-    match (check.verdict, check.kind()?) {
-        (Verdict::Pass, CheckKind::Keys) => Some(format!("Keys: {}", check.message)),
-        (Verdict::Pass, CheckKind::Item | CheckKind::Cause) => Some(format!("{}: {}", check.subject, check.message)),
-        _ => None,
-    }
-}
-
 pub(super) fn outcome(plan: &PlanView) -> Vec<String> {
     let mut lines: Vec<String> = match OperationKind::parse(&plan.kind) {
         // A repair differs with its cause, so only its steps describe it.
@@ -103,7 +94,7 @@ pub(super) fn outcome(plan: &PlanView) -> Vec<String> {
         }
         kind => kind.map(|kind| kind_texts(kind).0.to_owned()).into_iter().collect(),
     };
-    lines.extend(plan.checks.iter().filter_map(preview));
+    lines.extend(plan.checks.iter().filter_map(Check::preview));
     lines.extend_from_slice(&plan.notes);
     lines.retain(|line| !line.is_empty());
     lines
@@ -132,7 +123,7 @@ pub(super) fn way_back(plan: &PlanView) -> String {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::operations::plan::Confirmation;
+    use quorate_domain::operations::plan::{CheckKind, Confirmation, Verdict};
 
     #[test]
     fn no_kind_promises_a_rollback_without_rollback_actions() {

@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_domain::diff::{DiffChange, DiffLine};
 use quorate_domain::keys::PlanDifferences;
 use quorate_domain::operations::acceptance::ACCEPT;
-use quorate_domain::operations::plan::{CheckKind, EffectView, PlanView, StartOutcome, Verdict};
+use quorate_domain::operations::plan::{Check, CheckKind, EffectView, PlanView, StartOutcome, Verdict};
 use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 use quorate_domain::problem::without_subject;
 use serde_json::{Value, json};
@@ -57,7 +57,7 @@ pub(super) struct ChangeArgs {
     /// Set a parameter of the operation to a JSON value or a string; repeatable
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_assignment)]
     pub(super) set: Vec<(String, Value)>,
-    /// Show the commands and file changes of each step
+    /// Show the commands and file changes of each step, and the first affected keys
     #[arg(short, long)]
     verbose: bool,
 }
@@ -140,10 +140,12 @@ fn describe_plan(plan: &PlanView, verbose: bool) -> String {
             }
         }
     }
-    let keys = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.is(CheckKind::Keys));
-    lines.extend(keys.map(|check| format!("\nKeys: {}", check.message)));
-    let causes = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.is(CheckKind::Cause));
-    lines.extend(causes.map(|check| format!("\n{}: {}", check.subject, check.message)));
+    let previews = Vec::from_iter(plan.checks.iter().filter_map(Check::preview));
+    lines.extend((!previews.is_empty()).then(|| format!("\n{}", previews.join("\n"))));
+    if verbose {
+        let samples = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass && check.is(CheckKind::Sample));
+        lines.extend(samples.map(|check| format!("\n{}", check.message.replace('\n', "\n  "))));
+    }
     let passed = plan.checks.iter().filter(|check| check.verdict == Verdict::Pass).count();
     lines.push(format!("\nChecks passed: {passed} of {}", plan.checks.len()));
     for check in plan.checks.iter().filter(|check| check.verdict != Verdict::Pass) {
@@ -197,5 +199,34 @@ fn describe_effect(effect: &EffectView) -> String {
         EffectView::Etcd { call } => call.clone(),
         EffectView::Wait { condition, deadline_seconds } => format!("Wait up to {deadline_seconds} s: {condition}"),
         EffectView::Record { description } => description.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_operations::Plan;
+    use quorate_operations::engine::render::plan_view;
+
+    #[test]
+    fn plan_shows_items_notes_and_rollback_harm_and_with_verbose_also_keys() {
+        let plan = plan_view(&Plan {
+            checks: vec![
+                Check::new(CheckKind::Item, "deployments", Verdict::Pass, "1 to recreate", ""),
+                Check::new(CheckKind::Sample, "", Verdict::Pass, "1 of 1 to recreate:\n/app/a", ""),
+            ],
+            notes: vec!["Source: the log.".into()],
+            rollback_harm: Some("A rollback deletes 1 claim.".into()),
+            ..Plan::new(OperationKind::UndoChanges, "Restore shop".into(), json!({}))
+        });
+
+        let text = describe_plan(&plan, false);
+        for line in
+            ["deployments: 1 to recreate", "Note: Source: the log.", "rollback_loss. A rollback deletes 1 claim."]
+        {
+            assert!(text.contains(line), "{text}");
+        }
+        assert!(!text.contains("/app/a"), "{text}");
+        assert!(describe_plan(&plan, true).contains("1 of 1 to recreate:\n  /app/a"));
     }
 }

@@ -47,6 +47,15 @@ pub struct Check {
 }
 
 impl Check {
+    /// The line in a plan's summary, for the passed checks that count or name the objects that the plan changes.
+    pub fn preview(&self) -> Option<String> {
+        match (self.verdict, self.kind()?) {
+            (Verdict::Pass, CheckKind::Keys) => Some(format!("Keys: {}", self.message)),
+            (Verdict::Pass, CheckKind::Item | CheckKind::Cause) => Some(format!("{}: {}", self.subject, self.message)),
+            _ => None,
+        }
+    }
+
     /// `None` for a check of a port, and for a stored check that only an earlier release had.
     pub fn kind(&self) -> Option<CheckKind> {
         CheckKind::parse(&self.name)
