@@ -29,7 +29,7 @@ use draft::ValueDraft;
 use facts::{facts, title};
 use leptos::prelude::*;
 use quorate_domain::Action;
-use quorate_domain::keys::Key;
+use quorate_domain::keys::{Key, ValueView};
 use save::start_editing;
 use selected_key::{KeyTab, SelectedKey};
 
@@ -151,6 +151,11 @@ fn value_tab(selected: SelectedKey) -> AnyView {
     .boxed()
 }
 
+/// The label of the edit button, and whether it is the primary action. Kubernetes objects are changed with kubectl.
+fn edit_button_style(view: Option<&ValueView>) -> (&'static str, bool) {
+    if view.is_some_and(|view| view.kubernetes.is_some()) { ("Edit raw value", false) } else { ("Edit", true) }
+}
+
 /// Renders the edit, rename, copy and delete buttons that are permitted for this key.
 fn key_action_buttons(selected: SelectedKey) -> AnyView {
     let readable = selected.may(Action::ReadValues);
@@ -160,9 +165,13 @@ fn key_action_buttons(selected: SelectedKey) -> AnyView {
     let task = RequestTask::new();
     let edit = Callback::new(move |()| start_editing(selected, task));
     let refresh = Callback::new(move |()| selected.reload());
-    let edit_button = (readable && selected.may(Action::WriteKeys)).then(
-        || view! { <Button label="Edit" variant=ButtonVariant::Primary busy=task.busy disabled=masked on_press=edit/> },
-    );
+    let edit_style = memo(move || selected.view.with(|view| edit_button_style(view.as_ref())));
+    let edit_button = move || {
+        let (label, is_primary) = edit_style.get();
+        let variant = if is_primary { ButtonVariant::Primary } else { ButtonVariant::Plain };
+        view! { <Button label=label variant=variant busy=task.busy disabled=masked on_press=edit/> }.boxed()
+    };
+    let edit_button = (readable && selected.may(Action::WriteKeys)).then_some(edit_button);
     // The user may have write access to the new name even without write access to this key.
     let copy = (readable && selected.browser.permissions.can_write)
         .then(|| open_dialog_button("Rename or copy", move_dialog_open));
@@ -190,4 +199,26 @@ fn key_action_buttons(selected: SelectedKey) -> AnyView {
         {move_key::dialog(selected, move_dialog_open)}
     }
     .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::keys::KubernetesObject;
+
+    #[test]
+    fn editing_is_not_the_primary_action_on_a_kubernetes_object() {
+        let mut view = sample::key_value("/registry/pods/shop/web", "k8s");
+        assert_eq!(edit_button_style(Some(&view)), ("Edit", true));
+
+        view.kubernetes = Some(KubernetesObject {
+            api_version: "v1".into(),
+            kind: "Pod".into(),
+            namespace: "shop".into(),
+            name: "web".into(),
+            encoding: "protobuf".into(),
+        });
+        assert_eq!(edit_button_style(Some(&view)), ("Edit raw value", false));
+    }
 }
