@@ -96,7 +96,9 @@ pub(super) fn add_members_button(view: ClusterSignal) -> AnyView {
 
 /// Whether `host` is unused, reachable and has no failed check.
 fn is_ready(host: &HostSummary) -> bool {
-    unavailable_reason(host, false).is_none() && matches!(host_state(host).0, Tone::Ok | Tone::Risk)
+    unavailable_reason(host, false).is_none()
+        && !host.runs_unmanaged_etcd()
+        && matches!(host_state(host).0, Tone::Ok | Tone::Risk)
 }
 
 /// Renders a link for each ready host. The link opens the plan that adds the host as a member with the default options.

@@ -38,12 +38,15 @@ fn state_from_checks(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
         (_, Contact::Failed { reason, .. }) => (Tone::Bad, reason.clone()),
         (_, Contact::Never) => (Tone::Busy, "Not checked yet".into()),
         (_, Contact::Ok { .. }) if host.facts.is_none() => (Tone::Busy, "Gathering facts".into()),
-        (_, Contact::Ok { .. }) => worst_check_status(checks),
+        (_, Contact::Ok { .. }) => match worst_check_status(checks) {
+            (Tone::Ok, _) if host.runs_unmanaged_etcd() => (Tone::Info, "Runs etcd".into()),
+            status => status,
+        },
     }
 }
 
 fn worst_check_status(checks: &[Check]) -> (Tone, String) {
-    // Prefer the first of equally severe checks: a running etcd explains why its ports are in use.
+    // Prefer the first of equally severe checks, which is the more basic one.
     let worst = checks.iter().rev().max_by_key(|check| check.verdict);
     match worst {
         Some(check) if check.is(CheckKind::RebootRequired) => (Tone::Risk, "Reboot required".into()),
@@ -131,7 +134,9 @@ mod tests {
     use super::*;
     use crate::sample;
     use quorate_domain::Timestamp;
+    use quorate_domain::clusters::fleet::Filter;
     use quorate_domain::hosts::HostKey;
+    use quorate_domain::operations::bulk_hosts::host_matches;
 
     fn key() -> HostKey {
         HostKey { algorithm: "ssh-ed25519".into(), fingerprint: "SHA256:x".into(), public_key: String::new() }
@@ -178,6 +183,18 @@ mod tests {
         let checks =
             [check("clock", Verdict::Warn), check("etcd_running", Verdict::Fail), check("port_2379", Verdict::Fail)];
         assert_eq!(worst_check_status(&checks), (Verdict::Fail.into(), "etcd running: x".into()));
+    }
+
+    #[test]
+    fn host_with_an_unmanaged_etcd_has_no_failed_check_but_is_not_ready_for_a_member() {
+        let mut facts = quorate_domain::fixtures::host_facts();
+        facts.etcd.running = true;
+        let host = HostSummary { facts: Some(facts), ..sample::host(1) };
+        assert_eq!(host_state(&host), (Tone::Info, "Runs etcd".into()));
+        assert!(evaluate_hosts(std::slice::from_ref(&host))[0].failed_checks.is_empty());
+
+        let matches = |filter: &str| host_matches(&Filter::parse(filter), &host, &[]);
+        assert!(matches("runs etcd") && !matches("ready"));
     }
 
     #[test]

@@ -67,7 +67,8 @@ pub fn host_problem_names(host: &HostSummary, checks: &[Check]) -> Vec<String> {
 }
 
 /// Whether a host matches `filter`. Terms match its name, labels, SSH target, system, addresses and last connection
-/// error. `free` matches a host without a cluster or operation, and `ready` a host without problems.
+/// error. `free` matches a host without a cluster or operation, and `ready` a host without problems or an
+/// unmanaged etcd.
 pub fn host_matches(filter: &Filter, host: &HostSummary, problems: &[String]) -> bool {
     if filter.is_empty() {
         return true;
@@ -81,6 +82,7 @@ pub fn host_matches(filter: &Filter, host: &HostSummary, problems: &[String]) ->
     }
     match &host.contact {
         Contact::Failed { reason, .. } => searchable.push(reason.clone()),
+        Contact::Ok { .. } if host.runs_unmanaged_etcd() => searchable.push("runs etcd".into()),
         Contact::Ok { .. } if problems.is_empty() && host.facts.is_some() => searchable.push("ready".into()),
         _ => {}
     }

@@ -36,8 +36,8 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
 }
 
 /// Returns the checks for a host's page. A host without a cluster or an operation is also checked for conflicts with
-/// the default data directory and ports. On other hosts, the existing etcd belongs to the console and is not a
-/// conflict.
+/// the default data directory and ports, unless it runs an etcd that can be adopted. On other hosts, the existing etcd
+/// belongs to the console and is not a conflict.
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts, Verdict::Pass);
     if facts.reboot_required {
@@ -45,7 +45,10 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
         checks.insert(0, check(CheckKind::RebootRequired, &host.name, Verdict::Warn, "updates were installed", advice));
     }
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
-    if host.operation.is_none() && host.cluster.is_none() {
+    if host.is_unassigned() && facts.etcd.running {
+        let message = "etcd is running; adopt its cluster to manage it";
+        checks.push(check(CheckKind::EtcdRunning, &host.name, Verdict::Pass, message, ""));
+    } else if host.is_unassigned() {
         checks.extend(conflicts::checks(&host.name, facts, &InstallLayout::new(DEFAULT_DATA_DIR), DEFAULT_PORTS));
     }
     checks
@@ -142,6 +145,15 @@ fn format_mib(bytes: u64) -> String {
 }
 
 impl HostSummary {
+    fn is_unassigned(&self) -> bool {
+        self.operation.is_none() && self.cluster.is_none()
+    }
+
+    /// Whether the host runs an etcd that the console does not manage. It can be adopted, but takes no new member.
+    pub fn runs_unmanaged_etcd(&self) -> bool {
+        self.is_unassigned() && self.facts.as_ref().is_some_and(|facts| facts.etcd.running)
+    }
+
     /// Evaluates the host's last facts; empty if none have been collected.
     pub fn checks(&self) -> Vec<Check> {
         self.facts.as_ref().map_or_else(Vec::new, |facts| preflight::host_checks(self, facts))

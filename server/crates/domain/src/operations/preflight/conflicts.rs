@@ -139,10 +139,13 @@ mod tests {
     }
 
     #[test]
-    fn unassigned_host_with_an_unmanaged_etcd_fails_the_conflict_checks() {
+    fn unassigned_host_fails_the_conflict_checks_unless_its_etcd_can_be_adopted() {
+        let mut facts = facts_with_existing_etcd();
         assert_eq!(failed_checks(&sample::host(), &sample::facts()), Vec::<String>::new());
-        let expected = ["etcd_running", "unit", "data_dir", "port_2379", "port_2380"];
-        assert_eq!(failed_checks(&sample::host(), &facts_with_existing_etcd()), expected);
+        assert_eq!(failed_checks(&sample::host(), &facts), Vec::<String>::new());
+
+        facts.etcd.running = false;
+        assert_eq!(failed_checks(&sample::host(), &facts), ["unit", "data_dir", "port_2379", "port_2380"]);
     }
 
     #[test]
