@@ -222,6 +222,23 @@ pub(crate) async fn download_by_sheet(app: &App, offsite: &Path) -> (String, Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn recovery_sheet_names_the_keys_of_a_kubernetes_control_plane() {
+    let (etcd, (_dir, app)) = (EtcdCluster::start(1).await, start_process(&[]).await);
+    let cluster = adopt(&app, "orders", &etcd).await;
+    let names_keys_after = async |key: &str, value: &str| {
+        let body = json!({"key": key, "seen": "0", "value": value});
+        app.try_put(&format!("/clusters/{cluster}/keys/value"), body).await.assert_success();
+        take_snapshot(&app, &cluster, None).await;
+        let response = api(&app).request(Method::GET, "/console/recovery-sheet").send().await;
+        response.expect("a response").text().await.expect("text").contains("sa.key")
+    };
+
+    assert!(!names_keys_after("/app/a", "x").await);
+    assert!(names_keys_after("/registry/secrets/default/a", "k8s:enc:aescbc:v1:key1:x").await);
+    assert!(!names_keys_after("/bootstrap/0123456789ab", "x").await, "k3s keeps them in etcd");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn recovery_sheet_selects_the_newest_data_instead_of_the_newest_file() {
     let (offsite, etcd, (_dir, app)) =
         (tempfile::tempdir_in("/dev/shm").unwrap(), EtcdCluster::start(1).await, start_process(&[]).await);

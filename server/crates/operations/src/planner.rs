@@ -339,6 +339,11 @@ pub trait SnapshotStore: Send + Sync {
         Ok(None)
     }
 
+    /// Names the files that a Kubernetes control plane on new hosts needs in addition to a snapshot.
+    async fn control_plane_advice(&self, _snapshot: &Snapshot) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the reason if a new snapshot schedule would have no working storage.
     async fn backup_storage_problem(&self) -> Option<String> {
         None

@@ -5,7 +5,7 @@ use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_backup_storage::names;
 use quorate_domain::Timestamp;
-use quorate_domain::backups::snapshots::{Snapshot, SnapshotState, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{RequiredKey, Snapshot, SnapshotState, Vault, VaultLocation};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::shell::quote;
@@ -14,6 +14,9 @@ use quorate_store::SnapshotFilter;
 const NO_BACKUP: &str = "WARNING: No console backup is in storage outside the console's disk. Enable console backups under\n\
     Settings, and download this sheet again.\n";
 const NO_CLUSTER: &str = "\nThe console has no cluster yet. Download this sheet again after you add one.\n";
+const CONTROL_PLANE_KEYS: &str = "On new hosts, Kubernetes also needs its CAs, its service account key (sa.key) and any \
+    encryption configuration, which no snapshot contains. With kubeadm, keep a copy of /etc/kubernetes/pki, and put it \
+    back before you run kubeadm init.";
 /// The manifests of more clusters would take too long to download.
 const MAX_CLUSTERS_SEARCHED: usize = 100;
 
@@ -60,6 +63,10 @@ impl Backups {
             let newest = own.find(|row| row.origin.is_from_member());
             let required = newest.iter().flat_map(|snapshot| &snapshot.required_keys);
             keys.extend(required.map(|key| format!("- For {}: {}\n", cluster.name, key.warning())));
+            if let Some(snapshot) = newest {
+                let advice = self.control_plane_advice(snapshot).await?;
+                keys.extend(advice.map(|advice| format!("- For {}: {advice}\n", cluster.name)));
+            }
         }
 
         let source = newest_backups.iter().max_by_key(|(at, _)| *at);
@@ -75,6 +82,13 @@ impl Backups {
             downloads = external.iter().map(download_function).collect::<String>(),
             clusters = sections,
         ))
+    }
+
+    /// Names the files that a Kubernetes control plane needs in addition to `snapshot`.
+    pub(crate) async fn control_plane_advice(&self, snapshot: &Snapshot) -> Result<Option<&'static str>, CoreError> {
+        // k3s and RKE2 keep these files in etcd, encrypted with the server token.
+        let is_in_snapshot = snapshot.required_keys.contains(&RequiredKey::ServerToken);
+        Ok((!is_in_snapshot && self.has_kubernetes(snapshot).await?).then_some(CONTROL_PLANE_KEYS))
     }
 
     fn restore_section(&self, vault: &Vault) -> String {

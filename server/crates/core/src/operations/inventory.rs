@@ -499,6 +499,10 @@ impl SnapshotStore for ConsoleInventory {
         self.0.backups.log_expiry_after_removal(cluster).await
     }
 
+    async fn control_plane_advice(&self, snapshot: &Snapshot) -> Option<&'static str> {
+        self.0.backups.control_plane_advice(snapshot).await.ok()?
+    }
+
     async fn backup_storage_problem(&self) -> Option<String> {
         match self.0.backups.destination(None, None, StoragePurpose::NewSchedule).await {
             Ok(row) if row.vault.problem.is_empty() => None,

@@ -67,6 +67,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
     }
     let mut plan = auth.add_to(plan);
     plan.notes.extend(restoring::source::log_note(&snapshot));
+    plan.notes.extend(planner.snapshots.control_plane_advice(&snapshot).await.map(str::to_owned));
     search.report(&mut plan, snapshot.revision, requested);
     Ok(plan)
 }

@@ -44,7 +44,7 @@ impl Backups {
     }
 
     /// Without its cluster, only the folders of a snapshot are known. One of them must be able to hold `kube-system`.
-    async fn has_kubernetes(&self, snapshot: &Snapshot) -> Result<bool, CoreError> {
+    pub(crate) async fn has_kubernetes(&self, snapshot: &Snapshot) -> Result<bool, CoreError> {
         if !snapshot.required_keys.is_empty() {
             return Ok(true);
         }
