@@ -1,7 +1,7 @@
 //! Shows a reader what fills a cluster or a snapshot, and starts analyses.
 //!
-//! A result has key names. Whoever may open snapshots sees all of them. Other readers see the names that they could
-//! list in the cluster, so they see nothing of a snapshot without a cluster.
+//! A result has key names. A reader with the permission to open snapshots sees all names. Other readers see only
+//! the names that they can list in the cluster, so they see nothing of a snapshot without a cluster.
 
 use crate::actor::Actor;
 use crate::audit::AuditDraft;
