@@ -38,13 +38,16 @@ pub struct SnapshotQuery {
     pub limit: Option<u32>,
 }
 
-/// Destination of a snapshot.
+/// Options of a new snapshot.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TakeSnapshot {
     /// Backup storage. Default: the cluster's default storage, or else the console's, or else the oldest.
     #[serde(default)]
     pub vault: Option<VaultId>,
+    /// One line of at most 200 characters. It is not encrypted in backup storage.
+    #[serde(default)]
+    pub note: String,
 }
 
 /// Deletion protection of a snapshot.
@@ -276,10 +279,10 @@ pub async fn take_snapshot(
     State(state): State<AppState>,
     caller: Caller,
     Id(id): Id<ClusterId>,
-    Body(TakeSnapshot { vault }): Body<TakeSnapshot>,
+    Body(TakeSnapshot { vault, note }): Body<TakeSnapshot>,
 ) -> Result<(StatusCode, Json<Snapshot>), ApiProblem> {
     let permit = state.console.auth.permit::<act::TakeSnapshots>(&caller.0, Scope::Cluster(id)).await?;
-    Ok((StatusCode::ACCEPTED, Json(state.console.backups.take_snapshot(&permit, vault.as_ref()).await?)))
+    Ok((StatusCode::ACCEPTED, Json(state.console.backups.take_snapshot(&permit, vault.as_ref(), &note).await?)))
 }
 
 /// Get the backup status of a cluster

@@ -79,7 +79,7 @@ impl Calls for RequestContext {
 
     async fn take_snapshot(&self, cluster: ClusterId, vault: Option<VaultId>) -> Result<snapshots::Snapshot, Problem> {
         let permit = self.authorize_in::<act::TakeSnapshots>(Scope::Cluster(cluster)).await?;
-        Ok(self.console.backups.take_snapshot(&permit, vault.as_ref()).await?)
+        Ok(self.console.backups.take_snapshot(&permit, vault.as_ref(), "").await?)
     }
 
     async fn cancel_snapshot(&self, id: SnapshotId) -> Result<(), Problem> {

@@ -201,6 +201,17 @@ async fn snapshot_save_writes_a_private_verified_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn snapshot_save_protects_and_annotates_a_snapshot() {
+    let fixture = Fixture::new().await;
+    let ctl = &fixture.ctl;
+    assert_contains_all(&ctl.run(3, "snapshot save orders --note two\nlines").await.1, &["note: Use one line"]);
+
+    let snapshot = ctl.json(0, "snapshot save orders --protect --note before-upgrade").await;
+    assert_eq!((&snapshot["protected"], &snapshot["note"]), (&json!(true), &json!("before-upgrade")));
+    assert_contains_all(&ctl.run(0, "snapshot list orders").await.0, &["NOTE", "before-upgrade"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn snapshot_with_the_last_copy_of_a_folder_shows_its_hold_until_it_is_released() {
     let fixture = Fixture::new().await;
     let (ctl, client, timeout) = (&fixture.ctl, fixture.etcd.client(0), quorate_testkit::etcd::SETTLE_TIMEOUT);

@@ -114,7 +114,8 @@ fn row(snapshot: &Snapshot, vaults: &[Vault], all_clusters: bool, buttons: Cell)
     let protected = snapshot.protected.then(|| "protected".to_owned());
     let discovered = snapshot.discovered.then(|| "discovered".to_owned());
     let held = hold_text(snapshot).map(|text| format!("held {text}"));
-    let note = source.into_iter().chain(discovered).chain(protected).chain(held).collect::<Vec<_>>().join(", ");
+    let own_note = (!snapshot.note.is_empty()).then(|| format!("“{}”", snapshot.note));
+    let note = [own_note, source, discovered, protected, held].into_iter().flatten().collect::<Vec<_>>().join(", ");
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
     let size = Cell::bytes(snapshot.bytes.0);
     let mut cells = vec![

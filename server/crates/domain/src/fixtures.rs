@@ -52,6 +52,7 @@ pub fn snapshot() -> Snapshot {
         discarded: false,
         after_loss: false,
         hold: None,
+        note: String::new(),
         discovered: false,
         unavailable: None,
         archived: false,

@@ -5,39 +5,46 @@ use super::download::{create_temp_file_for, download};
 use super::failure::{Failure, Status};
 use super::names;
 use super::print::{self, Format, table};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use quorate_domain::SnapshotId;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState, latest};
 use quorate_domain::clusters::ClusterView;
 use quorate_domain::plural::format_bytes;
 use serde_json::json;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 const PAGE_SIZE: usize = 200;
 
 #[derive(Subcommand)]
 pub(super) enum SnapshotCommand {
     /// Take a snapshot into backup storage, and optionally download it
-    Save {
-        cluster: String,
-        /// File to download to; an existing file is replaced only by a complete download
-        file: Option<PathBuf>,
-        /// Decrypt the download if the backup storage is encrypted
-        #[arg(long, requires = "file")]
-        decrypt: bool,
-    },
+    Save(SaveArgs),
     /// List snapshots, newest first
     List { cluster: Option<String> },
     /// Let retention delete a snapshot that it holds as the last copy of a folder of keys
     Release { snapshot: String },
 }
 
+#[derive(Args)]
+pub(super) struct SaveArgs {
+    cluster: String,
+    /// File to download to; an existing file is replaced only by a complete download
+    file: Option<PathBuf>,
+    /// Decrypt the download if the backup storage is encrypted
+    #[arg(long, requires = "file")]
+    decrypt: bool,
+    /// Protect the snapshot from retention and deletion; needs the admin role
+    #[arg(long)]
+    protect: bool,
+    /// Note to show with the snapshot
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
+}
+
 impl SnapshotCommand {
     pub(super) async fn run(self, client: &Client, format: Format) -> Result<(), Failure> {
         let snapshots = match self {
-            Self::Save { cluster, file, decrypt } => {
-                return save(client, format, &cluster, file.as_deref(), decrypt).await;
-            }
+            Self::Save(args) => return save(client, format, args).await,
             Self::Release { snapshot } => {
                 let id = find(client, None, &snapshot).await?;
                 let released: Snapshot = client.post(&format!("/snapshots/{id}/release"), &json!({})).await?;
@@ -69,10 +76,13 @@ impl SnapshotCommand {
                 format_bytes(snapshot.bytes.0),
                 snapshot.id.to_string(),
                 hold.unwrap_or_default(),
+                snapshot.note.clone(),
             ]
         });
-        format
-            .show(&snapshots, &table(["NAME", "CLUSTER", "TAKEN", "STATE", "REVISION", "SIZE", "ID", "HOLD"], rows))?;
+        format.show(
+            &snapshots,
+            &table(["NAME", "CLUSTER", "TAKEN", "STATE", "REVISION", "SIZE", "ID", "HOLD", "NOTE"], rows),
+        )?;
         Ok(())
     }
 }
@@ -126,17 +136,13 @@ pub(super) async fn find(client: &Client, cluster: Option<&ClusterView>, name: &
     }
 }
 
-async fn save(
-    client: &Client,
-    format: Format,
-    cluster: &str,
-    file: Option<&Path>,
-    decrypt: bool,
-) -> Result<(), Failure> {
-    let id = names::cluster(client, cluster).await?.id;
+async fn save(client: &Client, format: Format, args: SaveArgs) -> Result<(), Failure> {
+    let SaveArgs { cluster, file, decrypt, protect, note } = args;
+    let (file, id) = (file.as_deref(), names::cluster(client, &cluster).await?.id);
     // Detect an unusable path before the cluster does any work.
     let temp_file = file.map(create_temp_file_for).transpose()?;
-    let mut snapshot: Snapshot = client.post(&format!("/clusters/{id}/snapshots"), &json!({})).await?;
+    let options = note.map_or_else(|| json!({}), |note| json!({"note": note}));
+    let mut snapshot: Snapshot = client.post(&format!("/clusters/{id}/snapshots"), &options).await?;
     print::stderr(&format!("Taking a snapshot of {cluster}..."));
     while snapshot.state == SnapshotState::Taking {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -144,6 +150,11 @@ async fn save(
     }
     if snapshot.state == SnapshotState::Failed {
         return Err(Failure::error(format!("The snapshot of {cluster} failed: {}", snapshot.problem)));
+    }
+    if protect {
+        let hint = format!("The snapshot {} is in backup storage, but is not protected.", snapshot.name);
+        let path = format!("/snapshots/{}/protection", snapshot.id);
+        snapshot = client.put(&path, &json!({"protected": true})).await.map_err(|failure| failure.with_hint(&hint))?;
     }
     let mut text = format!("Saved {} ({})", snapshot.name, format_bytes(snapshot.bytes.0));
     if let Some((path, temp_file)) = file.zip(temp_file) {

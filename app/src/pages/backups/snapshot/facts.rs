@@ -41,6 +41,7 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
         ("Cluster", cluster),
         ("Taken", Cell::Ago(snapshot.at)),
         ("Origin", origin_cell(snapshot)),
+        ("Note", Cell::text_or_dash(snapshot.note.clone())),
         ("Source member", Cell::text_or_dash(snapshot.member.clone())),
         ("Revision", snapshot.revision.map_or(Cell::Empty, |revision| Cell::count(revision.0))),
         ("etcd", snapshot.version_label().map_or(Cell::Empty, Cell::Text)),

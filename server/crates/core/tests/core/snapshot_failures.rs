@@ -135,7 +135,7 @@ async fn snapshot_and_upload_fail_on_a_full_disk(folder: PathBuf) {
     assert_eq!(files(&folder), Vec::<String>::new());
     // A snapshot must also fail cleanly if the disk fills up after it has started.
     fs::remove_file(folder.with_file_name("others")).unwrap();
-    let started = fixture.console.backups.take_snapshot(&fixture.permit().await, Some(&vault.id)).await.unwrap();
+    let started = fixture.console.backups.take_snapshot(&fixture.permit().await, Some(&vault.id), "").await.unwrap();
     let part = folder.join(format!("{}.part", started.name));
     let transfer_starts = async {
         while !part.exists() {

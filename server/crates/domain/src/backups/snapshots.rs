@@ -182,6 +182,9 @@ pub struct Snapshot {
     pub at: Timestamp,
     /// Who requested the snapshot.
     pub actor: String,
+    /// The requester's note; empty if there is none.
+    #[serde(default)]
+    pub note: String,
     /// Origin.
     pub origin: SnapshotOrigin,
     /// Name of the source member; empty for an upload.

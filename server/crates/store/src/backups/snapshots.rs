@@ -33,7 +33,7 @@ macro_rules! select {
         sqlx::query(concat!(
             "SELECT id, vault, cluster, cluster_name, name, state, at, actor, origin, member, etcd_cluster, version, revision,
                  bytes, expected, sha256, sealed_by_etcd, content, encrypted, refused, protected, problem,
-                 alarms, omits_v2_data, required_keys, discovered, archived, after_loss,
+                 alarms, omits_v2_data, required_keys, discovered, archived, after_loss, note,
                 (SELECT v.problem FROM vaults v WHERE v.id = snapshots.vault AND v.unavailable) AS unavailable,
                 discarded_by IS NOT NULL AS discarded,
                 (SELECT f.hold FROM snapshot_folders f WHERE f.snapshot = snapshots.id AND snapshots.cluster IS NOT NULL) AS hold,
@@ -63,6 +63,7 @@ fn snapshot_from_row(row: &SqliteRow) -> Result<Snapshot> {
         state: SnapshotState::parse(&state).ok_or_else(|| StoreError::Corrupt { detail: format!("state: {state}") })?,
         at: row.timestamp("at")?,
         actor: row.cell("actor")?,
+        note: row.cell("note")?,
         origin: row.json("origin")?,
         member: row.cell("member")?,
         etcd_cluster: row.cell("etcd_cluster")?,
@@ -303,8 +304,8 @@ impl Tx {
         let query = sqlx::query(
             "INSERT INTO snapshots (id, vault, cluster, of_cluster, cluster_name, name, state, at, actor, origin, member,
                  etcd_cluster, version, revision, bytes, expected, sha256, sealed_by_etcd, alarms, omits_v2_data,
-                 content, encrypted, refused, protected, problem, required_keys, discovered, after_loss)
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                 content, encrypted, refused, protected, problem, required_keys, discovered, after_loss, note)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         )
         .bind(new.id.as_str())
         .bind(new.vault.as_str())
@@ -333,7 +334,8 @@ impl Tx {
         .bind(new.problem.clone())
         .bind(cells::json("required_keys", &new.required_keys)?)
         .bind(new.discovered)
-        .bind(new.after_loss);
+        .bind(new.after_loss)
+        .bind(new.note.clone());
         self.execute(query, "starting a snapshot").await?;
         if new.discarded {
             self.set_discarded_by(&new.id, Some("")).await?;

@@ -120,6 +120,7 @@ impl Backups {
             archived: false,
             protected: false,
             hold: None,
+            note: String::new(),
             problem: String::new(),
         })
     }

@@ -67,6 +67,7 @@ impl Backups {
                 vault: vault.clone(),
                 origin: SnapshotOrigin::Operation { operation: operation.clone() },
                 actor: operation.to_string(),
+                note: String::new(),
                 member: Some(member.to_owned()),
                 run: None,
             };

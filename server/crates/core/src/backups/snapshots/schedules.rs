@@ -254,6 +254,7 @@ impl Backups {
             vault,
             origin,
             actor: CONSOLE_ACTOR.into(),
+            note: String::new(),
             member: None,
             run: Some(run.clone()),
         };

@@ -123,7 +123,8 @@ impl Backups {
             let requested = schedule.map(|schedule| &schedule.settings.vault);
             let vault = self.destination(requested, Some(cluster), StoragePurpose::NewSchedule).await?;
             let (cluster, actor) = (cluster.clone(), CONSOLE_ACTOR.into());
-            let request = SnapshotRequest { cluster, vault, origin, actor, member: None, run: None };
+            let request =
+                SnapshotRequest { cluster, vault, origin, actor, note: String::new(), member: None, run: None };
             let draft = |name: &str| AuditDraft::by_console("snapshot.take", name);
             self.start_snapshot(request, draft).await.map_err(CoreError::from)
         };

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_NOTE_CHARS: usize = 200;
 pub(super) const MAX_MEMBERS_TRIED: usize = 3;
 
 #[derive(Clone)]
@@ -35,6 +36,7 @@ pub(super) struct SnapshotRequest {
     pub vault: VaultRow,
     pub origin: SnapshotOrigin,
     pub actor: String,
+    pub note: String,
     /// Use this member regardless of its state. `None` selects the best member.
     pub member: Option<String>,
     /// Set if a schedule started the snapshot.
@@ -97,11 +99,17 @@ impl Backups {
         &self,
         permit: &Permit<act::TakeSnapshots>,
         vault: Option<&VaultId>,
+        note: &str,
     ) -> Result<Snapshot, CoreError> {
+        let note = note.trim().to_owned();
+        if note.chars().count() > MAX_NOTE_CHARS || note.chars().any(char::is_control) {
+            return Err(Problem::field("note", format!("Use one line of at most {MAX_NOTE_CHARS} characters")).into());
+        }
+
         let cluster = permit.cluster()?.clone();
         let vault = self.destination(vault, Some(&cluster), StoragePurpose::ManualSnapshot).await?;
         let (origin, actor) = (SnapshotOrigin::Manual, permit.actor().label());
-        let request = SnapshotRequest { cluster, vault, origin, actor, member: None, run: None };
+        let request = SnapshotRequest { cluster, vault, origin, actor, note, member: None, run: None };
         let draft = |name: &str| AuditDraft::by(permit.actor(), "snapshot.take", name);
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
@@ -132,7 +140,15 @@ impl Backups {
         timeline: &TimelineId,
     ) -> Result<Snapshot, CoreError> {
         let (origin, actor) = (SnapshotOrigin::Continuous { timeline: timeline.clone() }, "continuous backup".into());
-        let request = SnapshotRequest { cluster: cluster.clone(), vault, origin, actor, member: None, run: None };
+        let request = SnapshotRequest {
+            cluster: cluster.clone(),
+            vault,
+            origin,
+            actor,
+            note: String::new(),
+            member: None,
+            run: None,
+        };
         let draft = |name: &str| AuditDraft::by_console("snapshot.take", name);
         let (row, task) = self.start_snapshot(request, draft).await?;
         let _ = task.await;
@@ -162,7 +178,14 @@ impl Backups {
         let new_record = self.new_snapshot_record(&request.vault.vault, record.name.clone(), at, started_by).await?;
         let member = request.member.clone().unwrap_or_default();
         let after_loss = self.clusters.expected(&record.id, |expected| expected.lost_after().is_some());
-        let snapshot = Snapshot { cluster: Some(record.id.clone()), member, expected, after_loss, ..new_record };
+        let snapshot = Snapshot {
+            cluster: Some(record.id.clone()),
+            member,
+            note: request.note,
+            expected,
+            after_loss,
+            ..new_record
+        };
         let mut tx = self.store.begin().await?;
         if let Err(error) = tx.insert_snapshot(&snapshot).await {
             let busy = matches!(&error, StoreError::Conflict { field: "", .. });

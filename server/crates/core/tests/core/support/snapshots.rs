@@ -121,7 +121,7 @@ impl<E> Fixture<E> {
 
 impl Fixture {
     pub async fn start_snapshot(&self) -> Result<Snapshot, Problem> {
-        self.console.backups.take_snapshot(&self.permit().await, None).await.map_err(Problem::from)
+        self.console.backups.take_snapshot(&self.permit().await, None, "").await.map_err(Problem::from)
     }
 
     /// Waits until the snapshot is no longer in progress, and returns its row.
@@ -254,7 +254,7 @@ impl Fixture {
 
     /// Takes a snapshot into the backup storage `vault` and returns its final row, even if the snapshot failed.
     pub async fn take_snapshot_in(&self, vault: &Vault) -> Snapshot {
-        let started = self.console.backups.take_snapshot(&self.permit().await, Some(&vault.id)).await.unwrap();
+        let started = self.console.backups.take_snapshot(&self.permit().await, Some(&vault.id), "").await.unwrap();
         self.wait_for_snapshot(&started.id).await
     }
 

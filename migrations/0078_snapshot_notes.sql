@@ -1,0 +1,2 @@
+-- The text that a user gave a snapshot when taking it.
+ALTER TABLE snapshots ADD COLUMN note TEXT NOT NULL DEFAULT '';
