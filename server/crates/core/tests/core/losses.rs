@@ -223,6 +223,33 @@ async fn fix_brings_an_application_back_from_the_snapshot_and_keeps_later_writes
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn kubernetes_can_drain_its_nodes_but_not_its_cluster_roles_or_namespaces() {
+    let fixture = Fixture::with_data(1, 0).await;
+    for name in ["default", "kube-node-lease", "kube-public", "kube-system"] {
+        fixture.put(&format!("/registry/namespaces/{name}"), "1").await;
+    }
+    for prefix in ["namespaces/team-", "namespaces/test-", "clusterroles/", "minions/", "pods/kube-system/"] {
+        fixture.put_many(&format!("/registry/{prefix}"), 20, PutLease::None).await;
+    }
+    fixture.let_keys_last().await;
+
+    fixture.delete_prefix("/registry/minions/").await;
+    fixture.delete_prefix("/registry/namespaces/test-").await;
+    assert_eq!(fixture.losses().await, []);
+
+    fixture.delete_prefix("/registry/clusterroles/").await;
+    let (finding, actor) = (fixture.wait_for_loss(Code::KeysDeleted).await, Actor::cli());
+    let plan = fixture.plan(&actor, "undo_changes", finding.fix_params.unwrap()).await.unwrap();
+    fixture.start(&actor, &plan, "").await.unwrap();
+    until(SETTLE_TIMEOUT, "the undo ends the loss", async || fixture.losses().await.is_empty()).await;
+    assert_eq!(fixture.value("/registry/clusterroles/19").await.as_deref(), Some("1"));
+
+    fixture.delete_prefix("/registry/namespaces/team-").await;
+    let finding = fixture.wait_for_loss(Code::KeysDeleted).await;
+    assert!(finding.evidence.contains("Nearly all namespaces") && finding.fix.is_none(), "{finding:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn patroni_cluster_without_a_leader_is_reported_unless_it_is_paused() {
     let fixture = Fixture::with_data(1, 0).await;
     let client = fixture.etcd.client(0);

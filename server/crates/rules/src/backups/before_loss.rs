@@ -92,6 +92,7 @@ mod tests {
             number: 1,
             kind,
             folder: Default::default(),
+            resource: None,
             before: count(20, 2),
             after: count(30, 4),
             sampled_keys: Vec::new(),

@@ -7,6 +7,7 @@ mod data;
 mod failover;
 mod folder;
 mod key_count;
+mod kubernetes;
 mod loss;
 mod own;
 #[cfg(test)]
@@ -16,6 +17,7 @@ mod tolerance;
 pub use data::{DataReading, ExpectedData, KeyTotal, RaftLog, SampledKey};
 pub use failover::ExpectedFailover;
 pub use key_count::KeyCount;
+pub use kubernetes::EssentialResource;
 pub use loss::{BackupsBeforeLoss, DataLoss, DataLossKind, VolumeChange};
 pub use own::{OwnDeletion, OwnOperation, RestoredSnapshot};
 pub use tolerance::{ExpectedTolerance, ExpectedVoter};

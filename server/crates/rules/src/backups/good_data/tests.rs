@@ -43,6 +43,7 @@ pub(crate) fn loss(kind: DataLossKind, before: (i64, u64), after: (i64, u64)) ->
         number: 1,
         kind,
         folder: Default::default(),
+        resource: None,
         before: count(before),
         after: count(after),
         sampled_keys: vec![],

@@ -5,6 +5,7 @@
 
 use super::folder::{DELETION_PAUSE_MILLIS, Emptying, Folder, Interval, LOOK_BACK_MILLIS};
 use super::key_count::{KeyCount, ListedFolder, MAX_FOLDERS, RECENT_KEYS};
+use super::kubernetes::EssentialResource;
 use super::loss::{DataLoss, DataLossKind};
 use super::own::OwnDeletion;
 use quorate_domain::Timestamp;
@@ -127,6 +128,9 @@ pub(super) fn key_count(
     };
 
     key_count.lasted = known.lasted_at(now);
+    for prefix in &known.kubernetes_prefixes {
+        key_count.essential_folders.extend(EssentialResource::ALL.map(|resource| resource.folder(prefix)));
+    }
     if let Some(reading) = reading.filter(|reading| !known.is_outdated && !known.has_new_log(reading)) {
         key_count.prefixes.clear();
         for (name, folder) in &known.folders {
@@ -308,8 +312,15 @@ impl ExpectedData {
             loss.after.keys = loss.after.keys.min(keys_in(&loss.folder));
         }
         let losses = self.lost_folders(&emptied, reading.is_partial).into_iter().map(
-            |(name, Emptying { before, sampled_keys, .. })| {
-                DataLoss::new(DataLossKind::Deleted, name.clone(), *before, after(keys_in(name)), sampled_keys.clone())
+            |(name, Emptying { before, sampled_keys, resource, .. })| DataLoss {
+                resource: *resource,
+                ..DataLoss::new(
+                    DataLossKind::Deleted,
+                    name.clone(),
+                    *before,
+                    after(keys_in(name)),
+                    sampled_keys.clone(),
+                )
             },
         );
         let losses: Vec<DataLoss> = losses.collect();
@@ -334,9 +345,10 @@ impl ExpectedData {
             self.kubernetes_prefixes.clone_from(&key_count.kubernetes_prefixes);
         }
         for (name, listed) in &key_count.folders {
-            let sampled_keys = key_count.sampled_keys_of(listed, &self.kubernetes_prefixes);
-            let emptying =
-                self.folders.entry(Key(name.clone())).or_default().follow_key_count(listed, sampled_keys, interval);
+            let resource = EssentialResource::of_folder(name, &self.kubernetes_prefixes);
+            let sampled_keys = key_count.sampled_keys_of(listed, &self.kubernetes_prefixes, resource);
+            let folder = self.folders.entry(Key(name.clone())).or_default();
+            let emptying = folder.follow_key_count(listed, sampled_keys, resource, interval);
             emptied.extend(emptying.map(|emptying| (Key(name.clone()), emptying)));
         }
 

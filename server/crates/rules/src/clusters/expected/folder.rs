@@ -3,7 +3,8 @@
 //! The sampled keys show when lasting keys disappear. Once half of them are gone, the folder's keys are counted.
 
 use super::data::{DataReading, KeyTotal, SampledKey};
-use super::key_count::ListedFolder;
+use super::key_count::{ListedFolder, is_in_system_namespace};
+use super::kubernetes::EssentialResource;
 use crate::keys::share::{is_emptied, is_nearly_complete};
 use quorate_domain::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -87,12 +88,13 @@ pub(super) struct Interval<'a> {
     pub is_first: bool,
 }
 
-/// A folder has lost four fifths of its keys.
+/// A folder has lost most of its keys.
 pub(super) struct Emptying {
     pub before: KeyTotal,
     pub sampled_keys: Vec<SampledKey>,
     /// The folder has filled and drained gradually.
     pub is_queue: bool,
+    pub resource: Option<EssentialResource>,
 }
 
 impl Deletion {
@@ -171,6 +173,7 @@ impl Folder {
         &mut self,
         listed: &ListedFolder,
         sampled_keys: Vec<SampledKey>,
+        resource: Option<EssentialResource>,
         interval: &Interval<'_>,
     ) -> Option<Emptying> {
         if !self.is_filling(interval.now) {
@@ -201,7 +204,7 @@ impl Folder {
         self.follow_decline(listed.keys, interval);
         // In a new record, only the keys of the first key count matter, and these have not arrived gradually.
         let emptying = self
-            .emptying(left, interval.lasted)
+            .emptying(left, interval.lasted, resource)
             .map(|emptying| Emptying { is_queue: emptying.is_queue && !interval.is_new, ..emptying });
         (self.keys, self.listed_revision, self.listed_at) = (listed.keys, interval.reading.revision, interval.now);
         (self.sampled, self.gone, self.sampled_keys) = (sampled_keys.len(), 0, sampled_keys);
@@ -225,9 +228,16 @@ impl Folder {
     }
 
     /// `left` is the number of keys that remain of the previous key count.
-    fn emptying(&self, left: u64, lasted: u64) -> Option<Emptying> {
+    fn emptying(&self, left: u64, lasted: u64, resource: Option<EssentialResource>) -> Option<Emptying> {
         let (deletions, highest) = (&self.deletions, self.highest_count());
-        if highest < MIN_LOST_KEYS as u64 || !is_emptied(highest, left) {
+        // Only a client of etcd can delete `kube-system`, and it deletes no contents with it.
+        let mut gone = deletions.iter().flat_map(|deletion| &deletion.sampled_keys);
+        let resource = resource.filter(|_| !gone.any(|sampled_key| is_in_system_namespace(sampled_key.key.as_bytes())));
+        let is_lost = match resource {
+            Some(resource) => resource.is_lost(highest, left),
+            None => highest >= MIN_LOST_KEYS as u64 && is_emptied(highest, left),
+        };
+        if !is_lost {
             return None;
         }
 
@@ -246,7 +256,7 @@ impl Folder {
         let is_sudden =
             run.last()?.before.revision >= self.listed_revision && 2 * self.keys.saturating_sub(left) > before.keys;
         let has_filled = self.filling.listings >= GRADUAL_FILLING_LISTINGS && 2 * self.filling.keys >= before.keys;
-        let is_queue = has_filled && !is_sudden;
+        let is_queue = has_filled && !is_sudden && resource.is_none();
 
         let is_earlier = |start: &KeyTotal| !is_sudden && start.revision < before.revision && start.keys > before.keys;
         let before = self.decline.map(|decline| decline.before).filter(is_earlier).unwrap_or(before);
@@ -254,7 +264,7 @@ impl Folder {
         // An undo from before the growth would take the new keys for finished jobs.
         let possible_starts = before.revision + 1..=run.first()?.before.revision;
         let before = self.grown.filter(|grown| possible_starts.contains(&grown.revision)).unwrap_or(before);
-        Some(Emptying { before, sampled_keys, is_queue })
+        Some(Emptying { before, sampled_keys, is_queue, resource })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reduces a listing of keys to a count and a few sampled keys for each folder.
 
 use super::data::SampledKey;
+use super::kubernetes::EssentialResource;
 use quorate_domain::clusters::applications::outline::{KeyOutline, kubernetes_prefix};
 use quorate_domain::keys::{Key, folders_of};
 use std::collections::BTreeMap;
@@ -28,6 +29,8 @@ pub struct KeyCount {
     /// Keys that were created up to this revision have lasted.
     pub(super) lasted: u64,
     pub(super) kubernetes_prefixes: Vec<Key>,
+    /// The folders that are counted at any depth.
+    pub(super) essential_folders: Vec<Key>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,7 +43,7 @@ pub(super) struct ListedFolder {
     pub sample: BTreeMap<(bool, bool, u64), SampledKey>,
 }
 
-fn is_in_system_namespace(key: &[u8]) -> bool {
+pub(super) fn is_in_system_namespace(key: &[u8]) -> bool {
     key.windows(SYSTEM_NAMESPACE.len()).any(|part| part == SYSTEM_NAMESPACE)
 }
 
@@ -76,7 +79,10 @@ impl KeyCount {
         // The lowest hashes are a uniform sample, which stays the same from one key count to the next.
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
         let (is_ordinary, is_fresh) = (!is_in_system_namespace(key), sampled_key.create_revision > self.lasted);
-        for name in folders_of(key) {
+        let essential = self.essential_folders.iter().find(|name| name.is_prefix_of(key));
+        let essential = essential.map(|name| &key[..name.0.len()]);
+        let deeper = essential.filter(|name| folders_of(key).all(|folder| folder != *name));
+        for name in folders_of(key).chain(deeper) {
             if name.len() > MAX_SAMPLED_KEY_BYTES || !self.covers(name) {
                 continue;
             }
@@ -113,11 +119,18 @@ impl KeyCount {
         }
     }
 
-    /// Users of Kubernetes delete whole namespaces, but never `kube-system`. So only its keys show a loss.
-    pub(super) fn sampled_keys_of(&self, folder: &ListedFolder, kubernetes_prefixes: &[Key]) -> Vec<SampledKey> {
+    /// Users of Kubernetes delete whole namespaces, but never `kube-system`. So only its keys show a loss, and those of
+    /// an essential `resource`.
+    pub(super) fn sampled_keys_of(
+        &self,
+        folder: &ListedFolder,
+        kubernetes_prefixes: &[Key],
+        resource: Option<EssentialResource>,
+    ) -> Vec<SampledKey> {
         let prefixes = self.kubernetes_prefixes.iter().chain(kubernetes_prefixes);
         let is_kubernetes = |key: &[u8]| prefixes.clone().any(|prefix| prefix.is_prefix_of(key));
-        let shows_loss = |key: &[u8]| is_in_system_namespace(key) || !is_kubernetes(key);
+        let is_essential = |key: &[u8]| resource.is_some_and(|resource| !resource.is_built_in(key));
+        let shows_loss = |key: &[u8]| is_in_system_namespace(key) || is_essential(key) || !is_kubernetes(key);
         folder.sample.values().filter(|sampled_key| shows_loss(sampled_key.key.as_bytes())).cloned().collect()
     }
 }

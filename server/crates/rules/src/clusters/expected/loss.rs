@@ -2,6 +2,7 @@
 
 use super::data::{DataReading, KeyTotal, SampledKey};
 use super::folder::DELETION_WINDOW_MILLIS;
+use super::kubernetes::EssentialResource;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::keys::{Key, folders_of};
@@ -28,6 +29,9 @@ pub struct DataLoss {
     /// Empty for the whole keyspace.
     #[serde(default)]
     pub folder: Key,
+    /// The resource in `folder`, if Kubernetes has deleted nearly all of its objects.
+    #[serde(default)]
+    pub resource: Option<EssentialResource>,
     /// The last state that is known to have had the data.
     pub before: KeyTotal,
     /// The state in which the loss was noticed.
@@ -45,7 +49,7 @@ impl DataLoss {
         after: KeyTotal,
         sampled_keys: Vec<SampledKey>,
     ) -> Self {
-        Self { number: 0, kind, folder, before, after, sampled_keys: thin_out(sampled_keys) }
+        Self { number: 0, kind, folder, resource: None, before, after, sampled_keys: thin_out(sampled_keys) }
     }
 
     /// The subject of the loss's finding. The folder cannot be that, because subjects are not secret.

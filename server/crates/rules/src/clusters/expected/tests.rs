@@ -1,6 +1,7 @@
 //! Compares a simulated cluster with its record: examples first, then generated histories.
 
 mod folders;
+mod kubernetes;
 mod listing;
 mod model;
 mod patroni;

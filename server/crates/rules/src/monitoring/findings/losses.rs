@@ -2,7 +2,7 @@
 
 use super::{ClusterObservation, Finding, FindingCode as Code, Severity, fixes};
 use crate::clusters::expected::{
-    BackupsBeforeLoss, ComparisonFailure, DataLoss, DataLossKind, ExpectedTolerance, VolumeChange,
+    BackupsBeforeLoss, ComparisonFailure, DataLoss, DataLossKind, EssentialResource, ExpectedTolerance, VolumeChange,
 };
 use crate::monitoring::diagnosis::Data;
 use quorate_domain::Timestamp;
@@ -46,6 +46,9 @@ fn deletion_finding(loss: &DataLoss) -> Finding {
     let severity = if folder.is_empty() { Severity::Critical } else { Severity::Warning };
     let mut finding = Finding::new(Code::KeysDeleted, severity, "");
 
+    if let Some(resource) = loss.resource {
+        finding.explain(&format!("Nearly all {} of Kubernetes were deleted.", resource.label()));
+    }
     let place = if folder.is_empty() { "the cluster".to_owned() } else { finding.quote(folder) };
     let (had, left, at) = (pluralize_grouped(before.keys, "key"), format_count(after.keys), minute(after.at));
     finding.explain(&format!("Of {had} without a lease in {place}, {left} remained at {at}."));
@@ -74,6 +77,10 @@ fn with_backups(
 ) -> Finding {
     let BackupsBeforeLoss { snapshot, threat, recorded_revision, can_undo } = backups;
     let is_deletion = loss.kind == DataLossKind::Deleted;
+    let has_lost_contents = loss.resource.is_some_and(EssentialResource::has_contents);
+    if has_lost_contents {
+        finding.advise("On the Backups tab, restore each one under “Deleted in Kubernetes”, or restore the cluster.");
+    }
     if *can_undo {
         finding.advise("The continuous backup can undo the deletion.");
     } else if let Some(revision) = recorded_revision.filter(|_| !is_deletion) {
@@ -91,6 +98,8 @@ fn with_backups(
     threat.iter().for_each(|threat| finding.advise(threat));
 
     match snapshot {
+        // An undo of the folder would bring back none of the objects that Kubernetes has deleted with its keys.
+        _ if has_lost_contents => finding,
         _ if is_deletion => finding.with_fix(fixes::undo(observed.view, loss)),
         // The plan builds the log's snapshot.
         _ if recorded_revision.is_some() => finding.with_fix(fixes::restore(observed.view, None, Some(loss.number))),

@@ -58,7 +58,7 @@ fn filling_starts_over_after_a_pause_of_a_day() {
         let filling = Filling { listings: 5, keys: 50, last_at: Some(Timestamp(0)) };
         let (mut folder, reading) = (Folder { filling, ..Folder::default() }, DataReading::default());
         let listed = ListedFolder { keys: 1, added: 1, ..ListedFolder::default() };
-        folder.follow_key_count(&listed, Vec::new(), &interval(&reading, count(0, 0, 0), now));
+        folder.follow_key_count(&listed, Vec::new(), None, &interval(&reading, count(0, 0, 0), now));
         assert_eq!(folder.filling.listings, listings);
     }
 }
@@ -87,7 +87,7 @@ fn loss_omits_a_small_deletion_before_a_pause() {
     for (pause, revision) in [(1000, 10), (90_000, 10), (90_001, 20)] {
         let mut folder = draining(99);
         folder.deletions.push(deletion(count(99, 20, pause), pause));
-        assert_eq!(folder.emptying(0, 0).unwrap().before.revision, revision, "{pause}");
+        assert_eq!(folder.emptying(0, 0, None).unwrap().before.revision, revision, "{pause}");
     }
 }
 
@@ -97,7 +97,7 @@ fn queue_has_gained_half_its_keys_in_three_listings_and_lost_at_most_half_at_onc
         [(3, 50, 50, true), (2, 50, 50, false), (3, 49, 50, false), (3, 50, 51, false)]
     {
         let folder = Folder { filling: Filling { listings, keys: added, last_at: None }, ..draining(at_once) };
-        assert_eq!(folder.emptying(0, 0).unwrap().is_queue, is_queue, "{listings} {added} {at_once}");
+        assert_eq!(folder.emptying(0, 0, None).unwrap().is_queue, is_queue, "{listings} {added} {at_once}");
     }
 }
 
@@ -105,6 +105,6 @@ fn queue_has_gained_half_its_keys_in_three_listings_and_lost_at_most_half_at_onc
 fn decline_dates_a_loss_only_if_it_began_earlier_and_with_more_keys() {
     for (before, is_used) in [(count(101, 9, 0), true), (count(100, 9, 0), false), (count(101, 10, 0), false)] {
         let folder = Folder { decline: Some(Decline { before, last_at: Timestamp(0) }), ..draining(30) };
-        assert_eq!(folder.emptying(0, 0).unwrap().before == before, is_used, "{before:?}");
+        assert_eq!(folder.emptying(0, 0, None).unwrap().before == before, is_used, "{before:?}");
     }
 }
