@@ -4,7 +4,7 @@
 //! ID.
 
 use crate::components::RequestTask;
-use crate::components::forms::{CertificateField, CheckBox, Field, Select, passphrase_field};
+use crate::components::forms::{CertificateField, CheckBox, Field, Select, passphrase_field, select_options};
 use crate::data::PageData;
 use crate::error::AppError;
 use crate::pages::load_page;
@@ -39,7 +39,8 @@ struct AdoptForm {
     credentials_from_host: RwSignal<bool>,
     import_ca_key: RwSignal<bool>,
     daily_backup: RwSignal<bool>,
-    continuous_backup: RwSignal<bool>,
+    /// Empty leaves the decision to the plan.
+    continuous_backup: RwSignal<String>,
     ca: RwSignal<String>,
     certificate: RwSignal<String>,
     key: RwSignal<String>,
@@ -78,7 +79,7 @@ impl AdoptForm {
             credentials_from_host: RwSignal::new(defaults.credentials_from_host),
             import_ca_key: RwSignal::new(defaults.import_ca_key),
             daily_backup: RwSignal::new(defaults.daily_backup),
-            continuous_backup: RwSignal::new(defaults.continuous_backup()),
+            continuous_backup: empty(),
             ca: empty(),
             certificate: empty(),
             key: empty(),
@@ -100,7 +101,7 @@ impl AdoptForm {
                 reach: super::parse_connection_mode(&self.connection_mode.read_untracked()),
                 access: None,
                 daily_backup: self.daily_backup.get_untracked(),
-                continuous_backup: Some(self.continuous_backup.get_untracked()),
+                continuous_backup: text(self.continuous_backup).parse().ok(),
                 credentials_from_host: self.credentials_from_host.get_untracked(),
                 import_ca_key: has_host && self.import_ca_key.get_untracked(),
             },
@@ -144,6 +145,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
     let mut host_options = vec![super::option("", "None: use the endpoint")];
     host_options.extend(hosts.iter().map(|host| super::option(host.id.as_str(), &host.name)));
     let connection_modes = super::connection_mode_options();
+    let recording_options = select_options(&[("", "Automatic: the plan decides"), ("true", "On"), ("false", "Off")]);
     let credential_fields = ["ca", "certificate", "key", "passphrase", "user", "password"];
     let has_credential_error = Signal::derive(move || {
         task.problem
@@ -165,7 +167,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
             <CheckBox label="Import the CA key from the host, so that the console can issue certificates" name="import_ca_key" value=form.import_ca_key disabled=no_host/>
             <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
             <CheckBox label="Take a snapshot every day" name="daily_backup" value=form.daily_backup/>
-            <CheckBox label="Record every revision (continuous backup)" name="continuous_backup" value=form.continuous_backup/>
+            <Select label="Record every revision (continuous backup)" name="continuous_backup" value=form.continuous_backup options=recording_options hint="Automatic is on with daily snapshots. Kubernetes also needs encrypted storage and a low write rate."/>
         </section>
         <details class="panel" open=move || has_credential_error.get()>
             <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>

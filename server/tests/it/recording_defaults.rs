@@ -1,11 +1,15 @@
 //! Whether an adopted cluster gets a continuous backup.
 
-use crate::support::{Api, App, until};
+use crate::support::{Api, App, start_request_body, until};
 use quorate_domain::Role;
+use quorate_domain::json_u64::JsonU64;
+use quorate_etcd::Range;
 use quorate_etcd::etcd_client::Permission;
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::json::ValueExt;
+use reqwest::Method;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 async fn console() -> (App, Api) {
     let app = App::with_users().await;
@@ -47,13 +51,70 @@ async fn caller_can_decline_continuous_backup_or_ask_for_it_alone() {
     }
 }
 
+/// Makes encrypted storage the default. Its files are in the returned directory.
+async fn encrypt_storage(admin: &Api) -> TempDir {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let place = json!({"kind": "local", "directory": dir.path().join("storage")});
+    let vault = admin.post("/vaults", json!({"name": "encrypted", "place": place, "encryption": "generate"})).await;
+    admin.call_ok(Method::PUT, "/console/default-vault", json!({"vault": vault["id"]})).await;
+    dir
+}
+
+/// Writes the history of a Kubernetes cluster that renews a Lease at each of `seconds`, after a write of `bytes`.
+async fn write_kubernetes(etcd: &EtcdCluster, seconds: &[u8], bytes: usize) {
+    let client = etcd.client(0);
+    client.canary_put(b"/k8s/prod/namespaces/kube-system", b"k8s", SETTLE_TIMEOUT).await.expect("written");
+    let object = vec![b'x'; bytes];
+    for second in seconds {
+        let mut lease = b"k8s\0\x0a\x07\x12\x05Lease\x12\x06\x12\x04\x22\x02\x08".to_vec();
+        lease.push(*second);
+        client.canary_put(b"/k8s/prod/configmaps/shop/a", &object, SETTLE_TIMEOUT).await.expect("written");
+        client.canary_put(b"/k8s/prod/leases/kube-node-lease/a", &lease, SETTLE_TIMEOUT).await.expect("written");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn continuous_backup_is_only_offered_for_kubernetes() {
+async fn kubernetes_with_a_low_write_rate_is_recorded_as_reviewed() {
     let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
-    etcd.client(0).canary_put(b"/k8s/prod/namespaces/kube-system", b"k8s", SETTLE_TIMEOUT).await.expect("written");
+    let _storage = encrypt_storage(&admin).await;
+    write_kubernetes(&etcd, &[10, 12], 1_000_000).await;
+    let revision = etcd.client(0).range(&Range::single("a"), SETTLE_TIMEOUT).await.expect("read").revision;
+    etcd.client(0).compact(JsonU64(revision.unsigned_abs()), SETTLE_TIMEOUT).await.expect("compacted");
+    write_kubernetes(&etcd, &[20, 30, 40], 30_000).await;
+
+    let plan = admin.plan("adopt_cluster", json!({"name": "orders", "endpoint": etcd.member(0).client_url()})).await;
+    assert!(plan["notes"].to_string().contains("about 10 MiB of log per hour"), "{}", plan["notes"]);
+
+    write_kubernetes(&etcd, &[41, 42, 43, 44, 45, 46], 1_000_000).await;
+    let started = admin.post("/operations", start_request_body("adopt_cluster", &plan)).await;
+    admin.wait_until_done(started["operation"].expect_str()).await;
+    let path = format!("/clusters/{}/continuous-backup", admin.get("/clusters").await[0]["id"].expect_str());
+    assert_eq!(admin.get(&path).await["enabled"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kubernetes_with_an_unknown_or_high_write_rate_is_recorded_only_on_request() {
+    let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
+    let _storage = encrypt_storage(&admin).await;
+    for (seconds, reason) in [(&[][..], "is not known"), (&[10, 15, 20][..], "writes too much")] {
+        write_kubernetes(&etcd, seconds, 1_000_000).await;
+        let plan =
+            admin.plan("adopt_cluster", json!({"name": "orders", "endpoint": etcd.member(0).client_url()})).await;
+        assert!(plan["notes"].to_string().contains(reason), "{}", plan["notes"]);
+        assert_eq!(plan["params"]["continuous_backup"], false);
+    }
+
+    let (_, path) = adopt(&admin, &etcd, json!({"continuous_backup": true})).await;
+    assert_eq!(admin.get(&path).await["enabled"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kubernetes_is_not_recorded_to_unencrypted_storage_by_default() {
+    let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
+    write_kubernetes(&etcd, &[10, 20, 30], 30_000).await;
 
     let (notes, path) = adopt(&admin, &etcd, json!({})).await;
-    assert!(notes.contains("stays off, because Kubernetes"), "{notes}");
+    assert!(notes.contains("storage is not encrypted"), "{notes}");
     assert_eq!(admin.get(&path).await["enabled"], false);
 }
 

@@ -6,9 +6,11 @@
 mod cbor;
 mod metadata;
 pub mod restore;
+mod write_rate;
 mod yaml;
 
 pub use metadata::{Metadata, Owner};
+pub use write_rate::log_bytes_per_hour;
 pub(crate) use yaml::yaml;
 
 use prost::Message;

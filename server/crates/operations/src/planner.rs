@@ -41,7 +41,7 @@ use quorate_etcd::{Access, GuardedTxn, RawCredentials};
 use quorate_keys::revert::KeyChanges;
 use quorate_pki::{KeyPair, KeyType};
 use quorate_remote::{HostPool, Target};
-use quorate_rules::backups::continuous::RecordingObstacle;
+use quorate_rules::backups::continuous::{LogStorage, RecordingObstacle};
 use quorate_rules::backups::good_data::Catalog;
 use quorate_rules::backups::restore_history::RestoreHistory;
 use quorate_rules::monitoring::baseline::{Baseline, Moment};
@@ -332,6 +332,11 @@ pub trait SnapshotStore: Send + Sync {
         _source: Option<&Snapshot>,
     ) -> Option<RecordingObstacle> {
         None
+    }
+
+    /// The backup storage that would get the log of a new cluster.
+    async fn log_storage(&self) -> LogStorage {
+        LogStorage::default()
     }
 
     /// When the log of a cluster's continuous backup would expire if the cluster were removed now.

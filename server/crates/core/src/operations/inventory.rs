@@ -33,7 +33,7 @@ use quorate_operations::planner::{
 use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
 use quorate_revision_log::{ChangedKeys, KeyValue};
-use quorate_rules::backups::continuous::RecordingObstacle;
+use quorate_rules::backups::continuous::{LogStorage, RecordingObstacle};
 use quorate_rules::backups::good_data::Catalog;
 use quorate_rules::backups::restore_history::RestoreHistory;
 use quorate_rules::monitoring::baseline::{Baseline, Moment};
@@ -493,6 +493,10 @@ impl SnapshotStore for ConsoleInventory {
     async fn recording_obstacle(&self, adopted: Option<&str>, source: Option<&Snapshot>) -> Option<RecordingObstacle> {
         // The plan reports missing storage in a check of its own.
         self.0.backups.recording_obstacle(adopted, source).await.ok()?
+    }
+
+    async fn log_storage(&self) -> LogStorage {
+        self.0.backups.log_storage().await.unwrap_or_default()
     }
 
     async fn log_expiry_after_removal(&self, cluster: &ClusterId) -> Result<Option<Timestamp>, StoreError> {

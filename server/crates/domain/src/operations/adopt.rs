@@ -42,7 +42,7 @@ pub struct AdoptParams {
     #[serde(default = "enabled")]
     pub daily_backup: bool,
     /// Record every revision, unless the plan notes why continuous backup stays off. Default: the value of
-    /// `daily_backup`, which is true.
+    /// `daily_backup`, which is true. For Kubernetes, the default also needs encrypted storage and a low write rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous_backup: Option<bool>,
 }

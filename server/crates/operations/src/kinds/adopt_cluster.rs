@@ -8,7 +8,7 @@ mod offline;
 mod routes;
 mod seed;
 
-use super::install_cluster::{backup_check, only_offer_recording};
+use super::install_cluster::backup_check;
 use crate::error::PlanError;
 use crate::plan::config::FileRole;
 use crate::plan::effect::{Effect, LaneLocation, NewCluster};
@@ -28,7 +28,7 @@ use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, Timestamp};
-use quorate_rules::backups::continuous::RecordingObstacle;
+use quorate_rules::backups::continuous::{LogStorage, RecordingObstacle, log_estimate};
 use quorate_rules::monitoring::diagnosis::Tuning;
 use std::collections::BTreeSet;
 
@@ -46,19 +46,32 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
         return Err(PlanError::field("name", message));
     }
     params.credentials_from_host &= params.host.is_some();
-    params.continuous_backup = Some(params.continuous_backup());
     let inspection = inspect::inspect_cluster(planner, &mut params).await?;
-    let mut plan = build_plan(&params, &inspection)?;
-    plan.checks.extend(backup_check(planner, params.daily_backup || params.continuous_backup()).await);
     let of_storage = planner.snapshots.recording_obstacle(Some(&params.name), None).await;
-    only_offer_recording(&mut plan, recording_obstacle(&inspection).or(of_storage));
+    let notes = decide_recording(&mut params, &inspection, of_storage, planner.snapshots.log_storage().await);
+    let mut plan = build_plan(&params, &inspection)?;
+    plan.notes.extend(notes);
+    plan.checks.extend(backup_check(planner, params.daily_backup || params.continuous_backup()).await);
     Ok(plan)
 }
 
-/// The layout identifies Kubernetes even if no member responds.
-fn recording_obstacle(inspection: &ClusterInspection) -> Option<RecordingObstacle> {
-    let is_kubernetes = inspection.members.iter().any(|member| member_record(member).layout.manager.is_some());
-    is_kubernetes.then_some(RecordingObstacle::Kubernetes).or(inspection.recording_obstacle)
+/// Writes the decision to `params`, so that another write rate at the start does not change the reviewed plan. Returns
+/// the notes that explain it.
+fn decide_recording(
+    params: &mut AdoptParams,
+    inspection: &ClusterInspection,
+    of_storage: Option<RecordingObstacle>,
+    storage: LogStorage,
+) -> Vec<String> {
+    let (is_wanted, rate) = (params.continuous_backup(), inspection.log_bytes_per_hour);
+    let is_undecided = params.continuous_backup.is_none() && inspection.is_kubernetes();
+    let of_kubernetes = storage.kubernetes_obstacle(rate).filter(|_| is_undecided);
+    let of_user = inspection.has_restricted_user.then_some(RecordingObstacle::RestrictedUser);
+    let obstacle = of_user.or(of_storage).or(of_kubernetes).filter(|_| is_wanted);
+    params.continuous_backup = Some(is_wanted && obstacle.is_none());
+
+    let estimate = rate.map(|rate| log_estimate(rate, storage.size_limit));
+    obstacle.map(RecordingObstacle::note).into_iter().chain(estimate).collect()
 }
 
 fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Plan, PlanError> {
@@ -194,7 +207,7 @@ fn compaction_check(inspection: &ClusterInspection, version: Version) -> Option<
         })
     };
     let names: Vec<String> = inspection.members.iter().filter(is_disabled).map(InspectedMember::name).collect();
-    if names.is_empty() || recording_obstacle(inspection) == Some(RecordingObstacle::Kubernetes) {
+    if names.is_empty() || inspection.is_kubernetes() {
         return None;
     }
 

@@ -3,6 +3,7 @@
 use super::SharedStorageListing;
 use crate::audit::AuditDraft;
 use crate::backups::Backups;
+use crate::backups::snapshots::free_bytes;
 use crate::error::CoreError;
 use quorate_domain::ClusterId;
 use quorate_domain::backups::continuous::DEFAULT_RETENTION_HOURS;
@@ -10,7 +11,9 @@ use quorate_domain::backups::snapshots::{Snapshot, StoragePurpose};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::applications::outline::kubernetes_prefix;
 use quorate_domain::operations::OperationKind;
-use quorate_rules::backups::continuous::{DEFAULT_MAX_LOG_MIB, RecorderState, RecordingObstacle};
+use quorate_rules::backups::continuous::{
+    DEFAULT_MAX_LOG_MIB, LogStorage, RecorderState, RecordingObstacle, log_size_limit,
+};
 use quorate_store::ContinuousBackupRow;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -29,7 +32,7 @@ impl Backups {
         if let Some(source) = source
             && self.has_kubernetes(source).await?
         {
-            return Ok(Some(RecordingObstacle::Kubernetes));
+            return Ok(Some(RecordingObstacle::UnknownWriteRate));
         }
 
         let vault = self.destination(None, None, StoragePurpose::ContinuousBackup).await?.vault.id;
@@ -41,6 +44,13 @@ impl Backups {
         let Some(name) = adopted else { return Ok(None) };
         let cutoff = self.now().plus_millis(-i64::from(DEFAULT_RETENTION_HOURS) * super::upkeep::HOUR_MILLIS);
         Ok(self.store.has_earlier_log(&vault, name, cutoff).await?.then_some(RecordingObstacle::EarlierLog))
+    }
+
+    pub(crate) async fn log_storage(&self) -> Result<LogStorage, CoreError> {
+        let vault = self.destination(None, None, StoragePurpose::ContinuousBackup).await?.vault;
+        let left_of_budget = vault.budget.map_or(u64::MAX, |budget| budget.0.saturating_sub(vault.used.0));
+        let size_limit = log_size_limit(DEFAULT_MAX_LOG_MIB, 0, free_bytes(&vault).await).min(left_of_budget);
+        Ok(LogStorage { is_encrypted: vault.recipient.is_some(), size_limit })
     }
 
     /// Without its cluster, only the folders of a snapshot are known. One of them must be able to hold `kube-system`.

@@ -18,7 +18,7 @@ use quorate_domain::clusters::{
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList};
-use quorate_rules::backups::continuous::RecordingObstacle;
+use quorate_keys::kubernetes::log_bytes_per_hour;
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
@@ -38,10 +38,21 @@ pub(super) struct ClusterInspection {
     /// Why the etcd user lacks the permissions that operations need.
     pub permission_error: Option<String>,
     pub has_v2_keys: bool,
-    /// An obstacle in the keys or in the etcd user's permissions.
-    pub recording_obstacle: Option<RecordingObstacle>,
+    /// Whether the etcd user lacks the root role, which takes base snapshots and reads all keys.
+    pub has_restricted_user: bool,
+    pub has_kubernetes_keys: bool,
+    /// Measured only for Kubernetes, and only if it may be recorded.
+    pub log_bytes_per_hour: Option<u64>,
     /// Whether the connection mode was changed from direct to the SSH tunnel.
     pub fell_back_to_ssh: bool,
+}
+
+impl ClusterInspection {
+    /// The layout identifies Kubernetes even if no member responds.
+    pub fn is_kubernetes(&self) -> bool {
+        self.has_kubernetes_keys
+            || self.members.iter().any(|member| super::member_record(member).layout.manager.is_some())
+    }
 }
 
 pub(super) struct InspectedMember {
@@ -178,18 +189,22 @@ pub(super) async fn inspect_cluster(
         };
         members.push(inspect_host(planner, &clusters, member, location));
     }
-    let (permission_error, has_v2_keys, recording_obstacle) = match &client {
-        Some(client) => {
-            let obstacle = Box::pin(recording_obstacle(client));
-            (permission_error(client).await, client.has_v2_keys().await, obstacle.await)
-        }
-        None => (None, false, None),
+    let (permission_error, has_v2_keys, has_restricted_user, has_kubernetes_keys) = match &client {
+        Some(client) => (
+            permission_error(client).await,
+            client.has_v2_keys().await,
+            client.check_root_access().await.is_err_and(|error| error.is_auth_error()),
+            client.key_outline(&[], DEADLINE).await.is_ok_and(|outline| !outline.kubernetes().is_empty()),
+        ),
+        None => (None, false, false, false),
     };
     let members: Vec<InspectedMember> = join_all(members).await.into_iter().collect::<Result<_, PlanError>>()?;
-    Ok(ClusterInspection {
+    let mut inspection = ClusterInspection {
         permission_error,
         has_v2_keys,
-        recording_obstacle,
+        has_restricted_user,
+        has_kubernetes_keys,
+        log_bytes_per_hour: None,
         version,
         offline,
         imports,
@@ -197,7 +212,14 @@ pub(super) async fn inspect_cluster(
         managed_as: managed_as(&clusters, &members),
         members,
         fell_back_to_ssh,
-    })
+    };
+    if let Some(client) = &client
+        && params.continuous_backup()
+        && inspection.is_kubernetes()
+    {
+        inspection.log_bytes_per_hour = Box::pin(log_bytes_per_hour(client)).await;
+    }
+    Ok(inspection)
 }
 
 struct Membership {
@@ -340,14 +362,4 @@ async fn permission_error(client: &MemberClient) -> Option<String> {
         Err(error @ EtcdError::Refused { .. }) => Some(format!("cannot read a key: {error}")),
         _ => None,
     }
-}
-
-async fn recording_obstacle(client: &MemberClient) -> Option<RecordingObstacle> {
-    // Base snapshots need the root role, which also reads all keys.
-    if client.check_root_access().await.is_err_and(|error| error.is_auth_error()) {
-        return Some(RecordingObstacle::RestrictedUser);
-    }
-
-    let outline = client.key_outline(&[], DEADLINE).await.ok()?;
-    (!outline.kubernetes().is_empty()).then_some(RecordingObstacle::Kubernetes)
 }

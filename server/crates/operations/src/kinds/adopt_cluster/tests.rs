@@ -48,7 +48,9 @@ fn inspection() -> ClusterInspection {
         managed_as: None,
         permission_error: None,
         has_v2_keys: false,
-        recording_obstacle: None,
+        has_restricted_user: false,
+        has_kubernetes_keys: false,
+        log_bytes_per_hour: None,
         fell_back_to_ssh: false,
     }
 }
@@ -88,18 +90,35 @@ fn adoption_plan_has_one_step_that_registers_the_cluster() {
     assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
 }
 
+/// Whether the plan records the cluster in encrypted storage with space for 1,200 bytes, and the plan's notes.
+fn recording(inspection: &ClusterInspection, continuous_backup: Option<bool>) -> (bool, Vec<String>) {
+    let mut params = AdoptParams { continuous_backup, ..params() };
+    let notes = decide_recording(&mut params, inspection, None, LogStorage { is_encrypted: true, size_limit: 1200 });
+    let plan = build_plan(&params, inspection).expect("a plan");
+    assert_eq!(params.continuous_backup, Some(registered_cluster(&plan).continuous_backup));
+    (params.continuous_backup(), notes)
+}
+
 #[test]
 fn static_pod_is_not_recorded_by_default_even_if_no_key_was_read() {
     let mut inspection = inspection();
-    let mut plan = plan(&inspection);
-    only_offer_recording(&mut plan, recording_obstacle(&inspection));
-    assert!(registered_cluster(&plan).continuous_backup);
+    assert_eq!(recording(&inspection, None), (true, Vec::new()));
 
     let layout = Layout::managed_by(quorate_domain::clusters::Manager::StaticPod);
     inspection.members[0].process = Ok(Some(EtcdServer { layout, ..EtcdServer::default() }));
-    only_offer_recording(&mut plan, recording_obstacle(&inspection));
-    assert!(!registered_cluster(&plan).continuous_backup);
-    assert_eq!(plan.notes, [RecordingObstacle::Kubernetes.note()]);
+    assert_eq!(recording(&inspection, None), (false, vec![RecordingObstacle::UnknownWriteRate.note()]));
+}
+
+#[test]
+fn write_rate_decides_about_recording_unless_the_caller_has_chosen() {
+    for (rate, expected) in [(100, [true, true, false]), (101, [false, true, false])] {
+        let inspection =
+            ClusterInspection { has_kubernetes_keys: true, log_bytes_per_hour: Some(rate), ..inspection() };
+        assert_eq!([None, Some(true), Some(false)].map(|choice| recording(&inspection, choice).0), expected);
+    }
+
+    let restricted = ClusterInspection { has_restricted_user: true, ..inspection() };
+    assert_eq!(recording(&restricted, Some(true)), (false, vec![RecordingObstacle::RestrictedUser.note()]));
 }
 
 #[test]
@@ -112,7 +131,7 @@ fn disabled_compaction_is_reported_unless_kubernetes_compacts() {
     let check = warned.checks.iter().find(|check| check.name == "compaction").expect("a check");
     assert!(warned.can_start() && check.message.starts_with("auto-compaction is off on m2,"), "{check:?}");
 
-    inspection.recording_obstacle = Some(RecordingObstacle::Kubernetes);
+    inspection.has_kubernetes_keys = true;
     assert_eq!(verdict(&plan(&inspection), "compaction", ""), None);
 }
 

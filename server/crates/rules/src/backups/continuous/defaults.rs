@@ -2,16 +2,21 @@
 
 use super::BaseSnapshot;
 use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::plural::{format_bytes, pluralize_grouped};
 use quorate_domain::time::Timestamp;
 
 pub const DEFAULT_MAX_LOG_MIB: u32 = 4096;
 /// A smaller log frees too little space to be worth deleting.
 const MIN_DISK_LIMIT_BYTES: u64 = 256 << 20;
+/// The window that makes recording Kubernetes worthwhile. It outlasts a night.
+const MIN_KUBERNETES_HOURS: u64 = 12;
 
 /// Why continuous backup stays off in a new cluster, until an admin enables it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordingObstacle {
-    Kubernetes,
+    UnencryptedStorage,
+    UnknownWriteRate,
+    HighWriteRate,
     RestrictedUser,
     DeletionDenied,
     EarlierLog,
@@ -20,13 +25,49 @@ pub enum RecordingObstacle {
 impl RecordingObstacle {
     pub fn note(self) -> String {
         let reason = match self {
-            Self::Kubernetes => "Kubernetes writes at a high rate",
+            Self::UnencryptedStorage => {
+                "the log would contain all Kubernetes Secrets, and the default backup storage is not encrypted"
+            }
+            Self::UnknownWriteRate => "the write rate of Kubernetes is not known",
+            Self::HighWriteRate => "Kubernetes writes too much for the size limit of the log",
             Self::RestrictedUser => "the etcd user may not read all keys or take snapshots",
             Self::DeletionDenied => "the bucket denies deletion, so the log would have no size limit",
             Self::EarlierLog => "its retention would delete an earlier log of this cluster from backup storage",
         };
         format!("Continuous backup stays off, because {reason}. You can enable it on the cluster's Backups tab.")
     }
+}
+
+/// The backup storage that would get the log of a new cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogStorage {
+    pub is_encrypted: bool,
+    /// The bytes that the log may take with the default settings.
+    pub size_limit: u64,
+}
+
+impl LogStorage {
+    /// Why a Kubernetes cluster with this write rate is recorded only on request.
+    pub fn kubernetes_obstacle(self, bytes_per_hour: Option<u64>) -> Option<RecordingObstacle> {
+        match bytes_per_hour {
+            _ if !self.is_encrypted => Some(RecordingObstacle::UnencryptedStorage),
+            None => Some(RecordingObstacle::UnknownWriteRate),
+            Some(rate) if rate.saturating_mul(MIN_KUBERNETES_HOURS) > self.size_limit => {
+                Some(RecordingObstacle::HighWriteRate)
+            }
+            Some(_) => None,
+        }
+    }
+}
+
+/// A sentence about the time that a log of `size_limit` bytes covers in a Kubernetes cluster.
+pub fn log_estimate(bytes_per_hour: u64, size_limit: u64) -> String {
+    let time = match size_limit / bytes_per_hour.max(1) {
+        0 => "less than an hour".to_owned(),
+        hours => pluralize_grouped(hours, "hour"),
+    };
+    let (rate, limit) = (format_bytes(bytes_per_hour), format_bytes(size_limit));
+    format!("Kubernetes writes about {rate} of log per hour, so a size limit of {limit} covers {time}.")
 }
 
 /// The size in bytes that a log of `log_bytes` may reach. With a limit, it also never takes more than it leaves free on
@@ -75,6 +116,23 @@ mod tests {
         assert_eq!(counted(&[base(1, 1), base(2, 2), base(4, 3)]), 3);
         assert_eq!(counted(&[Snapshot { protected: true, ..base(1, 1) }, base(2, 2), base(4, 3)]), 2);
         assert_eq!(counted(&[base(1, 1), base(2, 2), Snapshot { state: SnapshotState::Failed, ..base(4, 3) }]), 1);
+    }
+
+    #[test]
+    fn kubernetes_is_recorded_if_encrypted_storage_has_space_for_twelve_hours() {
+        let storage = LogStorage { is_encrypted: true, size_limit: 1200 };
+        assert_eq!(
+            [Some(100), Some(101), None].map(|rate| storage.kubernetes_obstacle(rate)),
+            [None, Some(RecordingObstacle::HighWriteRate), Some(RecordingObstacle::UnknownWriteRate)]
+        );
+        let plain = LogStorage { is_encrypted: false, ..storage };
+        assert_eq!(plain.kubernetes_obstacle(Some(1)), Some(RecordingObstacle::UnencryptedStorage));
+
+        assert!(
+            log_estimate(300 << 20, 4 << 30)
+                .ends_with("300 MiB of log per hour, so a size limit of 4 GiB covers 13 hours.")
+        );
+        assert!(log_estimate(5 << 30, 4 << 30).ends_with("covers less than an hour."));
     }
 
     #[test]
