@@ -1,12 +1,12 @@
 //! Whether an adopted cluster gets a continuous backup.
 
-use crate::support::{Api, App, start_request_body, until};
+use crate::support::{Api, App, until};
 use quorate_domain::Role;
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::Range;
 use quorate_etcd::etcd_client::Permission;
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
-use quorate_testkit::json::ValueExt;
+use quorate_testkit::json::{ValueExt, start_request_body};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -116,6 +116,19 @@ async fn kubernetes_is_not_recorded_to_unencrypted_storage_by_default() {
     let (notes, path) = adopt(&admin, &etcd, json!({})).await;
     assert!(notes.contains("storage is not encrypted"), "{notes}");
     assert_eq!(admin.get(&path).await["enabled"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_readiness_list_offers_recording_for_kubernetes_with_an_estimate() {
+    let ((_app, admin), etcd) = tokio::join!(console(), EtcdCluster::start(1));
+    write_kubernetes(&etcd, &[10, 20, 30], 30_000).await;
+    let (_, path) = adopt(&admin, &etcd, json!({})).await;
+
+    let readiness = path.replace("continuous-backup", "readiness");
+    let has_estimate = async || admin.get(&readiness).await["steps"].to_string().contains("10 MiB of log per hour");
+    until("the readiness list has the estimate", has_estimate).await;
+    admin.call_ok(Method::PUT, &path, json!({"enabled": true})).await;
+    assert_eq!(admin.get(&readiness).await["steps"].find_by("code", "continuous_backup")["status"], "done");
 }
 
 #[tokio::test(flavor = "multi_thread")]

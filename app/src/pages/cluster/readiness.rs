@@ -294,6 +294,9 @@ impl Panel {
             StepAction::EnableAutoReclaim => {
                 button("Enable…", Action::RunDangerous, Some(&id), open(self.enabling_reclaim))
             }
+            StepAction::EnableContinuousBackup => {
+                link("Set up continuous backup", Action::ManageSnapshots, routes::cluster_backups(&id))
+            }
             StepAction::Manual { section } => {
                 let href = manual::path(&section);
                 view! { <a class=variant.class() href=href target="_blank">"View instructions"</a> }.boxed()

@@ -12,6 +12,7 @@ use quorate_domain::etcd::auth::EtcdAuth;
 use quorate_domain::monitoring::findings::FindingSettings;
 use quorate_domain::monitoring::readiness::{Readiness, StepStatus};
 use quorate_domain::{ClusterId, Timestamp};
+use quorate_keys::kubernetes::log_bytes_per_hour;
 use quorate_rules::clusters::at_work::AtWork;
 use quorate_rules::monitoring::diagnosis::MemberDiagnosis;
 use quorate_rules::monitoring::findings::release_list_finding;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// A measurement of the write rate replays a part of etcd's history.
+const WRITE_RATE_MILLIS: u64 = 3_600_000;
 
 /// The results of a cluster's last full inspection.
 #[derive(Clone)]
@@ -29,11 +32,12 @@ pub(super) struct Probe {
     /// When the inspection read the state of authentication.
     at: Timestamp,
     users: Option<(Arc<EtcdAuth>, Timestamp)>,
+    write_rate_at: Option<Timestamp>,
 }
 
 impl Probe {
     fn new(at: Timestamp) -> Self {
-        Self { probed: Probed::default(), at, users: None }
+        Self { probed: Probed::default(), at, users: None, write_rate_at: None }
     }
 }
 
@@ -69,7 +73,7 @@ impl Monitoring {
         // An operation's results are read after the operations, so that none ends unnoticed in between.
         let operations = self.store.unfinished_operation_summaries().await?;
         let probes = self.current_probes(records).await?;
-        let BackupReadiness { storage, clusters: backups, in_bucket, drilling } =
+        let BackupReadiness { storage, clusters: backups, in_bucket, drilling, recorded } =
             self.backups.backup_readiness(only).await?;
         let channels = self.store.channels().await?;
         let stored: HashMap<_, _> = self.store.readiness_settings(only).await?.into_iter().collect();
@@ -103,6 +107,7 @@ impl Monitoring {
                 bucket_snapshot: in_bucket.get(id),
                 run_after: next_run,
                 is_drill_running: drilling.contains(id),
+                has_continuous_backup: recorded.contains(id),
                 channels: &channels,
                 applications: applications.get(id).map(Vec::as_slice).unwrap_or_default(),
                 etcd_users: users.map(|(auth, at)| (&**auth, *at)),
@@ -185,6 +190,26 @@ impl Monitoring {
                 probed.has_open_v2_api = has_open_v2_api;
                 (probed.has_authentication, *read_at) = (has_authentication, at);
             }
+        });
+        if serves_kubernetes == Some(true) {
+            self.probe_write_rate(&record.id, at).await;
+        }
+    }
+
+    async fn probe_write_rate(&self, cluster: &ClusterId, at: Timestamp) {
+        let last = self.probes.borrow().get(cluster).and_then(|probe| probe.write_rate_at);
+        if last.is_some_and(|last| at.since(last) < WRITE_RATE_MILLIS)
+            || self.store.continuous_backup(cluster).await.is_ok_and(|log| log.is_some_and(|log| log.enabled))
+        {
+            return;
+        }
+        let Ok(client) = self.keys.key_client(cluster).await else { return };
+
+        let rate = log_bytes_per_hour(client.member()).await;
+        self.probes.send_modify(|probes| {
+            let probe = probes.entry(cluster.clone()).or_insert_with(|| Probe::new(at));
+            probe.probed.log_bytes_per_hour = rate.or(probe.probed.log_bytes_per_hour);
+            probe.write_rate_at = Some(at);
         });
     }
 

@@ -30,13 +30,15 @@ pub enum StepCode {
     Authentication,
     /// Automatic space reclamation is on.
     AutoReclaim,
+    /// Continuous backup is on. Only the list of a Kubernetes cluster has this step.
+    ContinuousBackup,
 }
 
 impl StepCode {
     /// The usual order. Backups and alerts precede all restarts. Members restart before TLS and on a current release,
     /// where Patroni tolerates that best. Clients get their login, their certificate and a new version in the one restart
     /// for which `enable_tls` waits, so that authentication needs none.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Backups,
         Self::RestoreTest,
         Self::Alerts,
@@ -47,6 +49,7 @@ impl StepCode {
         Self::ClientVersions,
         Self::Authentication,
         Self::AutoReclaim,
+        Self::ContinuousBackup,
     ];
 
     /// The name in the API.
@@ -76,6 +79,7 @@ impl StepCode {
             Self::AutoReclaim => {
                 ("auto_reclaim", "Automatic space reclamation", "unattended#reclaim-space-automatically")
             }
+            Self::ContinuousBackup => ("continuous_backup", "Continuous backup", "point-in-time#kubernetes"),
         }
     }
 
@@ -91,7 +95,8 @@ impl StepCode {
             | Self::Tls
             | Self::ClientVersions
             | Self::Authentication
-            | Self::AutoReclaim => &[],
+            | Self::AutoReclaim
+            | Self::ContinuousBackup => &[],
         }
     }
 
@@ -114,7 +119,8 @@ impl StepCode {
             | Self::Compaction
             | Self::Applications
             | Self::ClientVersions
-            | Self::AutoReclaim => &[],
+            | Self::AutoReclaim
+            | Self::ContinuousBackup => &[],
         }
     }
 }
@@ -203,6 +209,8 @@ pub enum StepAction {
     AddApplication,
     /// Switch automatic space reclamation on.
     EnableAutoReclaim,
+    /// Choose the storage and the size limit of the continuous backup, and enable it.
+    EnableContinuousBackup,
     /// The console cannot take the step. `detail` says what to do.
     Manual {
         /// The section of the manual, such as `patroni#restart-patroni`.

@@ -43,6 +43,8 @@ pub struct Probed {
     pub has_authentication: Option<bool>,
     /// Whether a member serves v2 keys without a login.
     pub has_open_v2_api: bool,
+    /// The write rate of a Kubernetes cluster that is not recorded.
+    pub log_bytes_per_hour: Option<u64>,
 }
 
 /// What the console already knows about a cluster.
@@ -64,6 +66,7 @@ pub struct ReadinessFacts<'a> {
     /// Returns the first run of a schedule after a time.
     pub run_after: fn(&NewSchedule, Timestamp) -> Option<Timestamp>,
     pub is_drill_running: bool,
+    pub has_continuous_backup: bool,
     pub channels: &'a [Channel],
     pub applications: &'a [Application],
     /// etcd's users and roles, and when they were read.
@@ -116,6 +119,8 @@ pub fn readiness(facts: &ReadinessFacts<'_>) -> Readiness {
 fn order(facts: &ReadinessFacts<'_>) -> Vec<StepCode> {
     use StepCode as S;
     let mut order = S::ALL.to_vec();
+    // Other clusters are recorded by default.
+    order.retain(|step| *step != S::ContinuousBackup || facts.serves_kubernetes());
     if facts.upgrade_would_lock_out_patroni() {
         let later: &[S] = if facts.has_tls() { &[S::PatchRelease, S::Compaction] } else { &[S::PatchRelease] };
         order.retain(|step| !later.contains(step));

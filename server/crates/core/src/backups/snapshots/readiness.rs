@@ -16,6 +16,8 @@ pub(crate) struct BackupReadiness {
     /// Each cluster's newest backup in a bucket.
     pub in_bucket: HashMap<ClusterId, Snapshot>,
     pub drilling: HashSet<ClusterId>,
+    /// The clusters whose continuous backup is enabled.
+    pub recorded: HashSet<ClusterId>,
 }
 
 #[quorate_macros::boxed_futures]
@@ -36,6 +38,11 @@ impl Backups {
             false => self.store.newest_backups(cluster, &local).await?,
         };
 
+        let logs = match cluster {
+            Some(id) => Vec::from_iter(self.store.continuous_backup(id).await?),
+            None => self.store.continuous_backups().await?,
+        };
+
         let healths = self.healths_of(&facts);
         Ok(BackupReadiness {
             storage,
@@ -45,6 +52,7 @@ impl Backups {
                 .filter_map(|snapshot| Some((snapshot.cluster.clone()?, snapshot)))
                 .collect(),
             drilling,
+            recorded: logs.into_iter().filter(|log| log.enabled).map(|log| log.cluster).collect(),
         })
     }
 

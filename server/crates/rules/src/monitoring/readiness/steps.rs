@@ -1,6 +1,7 @@
 //! Judges each step by itself.
 
 use super::{ReadinessFacts, Storage, StoragePlace};
+use crate::backups::continuous::{DEFAULT_MAX_LOG_MIB, log_estimate};
 use crate::clusters::patroni::etcd_requires_login_for_lease_renewal;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{BackupFacts, BackupHealth, Schedule, SnapshotState};
@@ -74,6 +75,7 @@ pub(super) fn judge(code: StepCode, facts: &ReadinessFacts<'_>) -> ReadinessStep
         StepCode::ClientVersions => client_versions(facts),
         StepCode::Authentication => authentication(facts),
         StepCode::AutoReclaim => auto_reclaim(facts),
+        StepCode::ContinuousBackup => continuous_backup(facts),
     };
 
     if let Some(operation) = facts.operation.filter(|operation| takes_step(operation, code, found.status)) {
@@ -101,7 +103,8 @@ fn takes_step(operation: &OperationSummary, code: StepCode, status: StepStatus) 
         | StepCode::Alerts
         | StepCode::Applications
         | StepCode::ClientVersions
-        | StepCode::AutoReclaim => false,
+        | StepCode::AutoReclaim
+        | StepCode::ContinuousBackup => false,
     }
 }
 
@@ -165,7 +168,7 @@ impl ReadinessFacts<'_> {
         self.record.members.iter().find_map(|member| member.layout.manager)
     }
 
-    fn serves_kubernetes(&self) -> bool {
+    pub(super) fn serves_kubernetes(&self) -> bool {
         self.manager().is_some()
             || self.probed.serves_kubernetes == Some(true)
             || self.outline.is_some_and(|outline| !outline.kubernetes().is_empty())
@@ -581,4 +584,15 @@ fn auto_reclaim(facts: &ReadinessFacts<'_>) -> Verdict {
         false => verdict(Open, "After a NOSPACE alarm, etcd rejects writes until somebody reclaims space.")
             .with(StepAction::EnableAutoReclaim),
     }
+}
+
+fn continuous_backup(facts: &ReadinessFacts<'_>) -> Verdict {
+    if facts.has_continuous_backup {
+        return verdict(Done, "Continuous backup is on.");
+    }
+    let estimate = facts.probed.log_bytes_per_hour.map(|rate| log_estimate(rate, u64::from(DEFAULT_MAX_LOG_MIB) << 20));
+    verdict(Open, "Without continuous backup, a deleted namespace can lose its changes since the last snapshot.")
+        .and(Some(estimate.as_deref().unwrap_or("The write rate of Kubernetes is not known.")))
+        .and(Some("Choose encrypted storage, because the log contains all Secrets."))
+        .with(StepAction::EnableContinuousBackup)
 }

@@ -33,6 +33,7 @@ struct World {
     backups: BackupFacts,
     bucket_snapshot: Option<Snapshot>,
     is_drill_running: bool,
+    has_continuous_backup: bool,
     channels: Vec<Channel>,
     applications: Vec<Application>,
     etcd_users: Option<(EtcdAuth, Timestamp)>,
@@ -138,6 +139,7 @@ impl World {
             storage: vec![local],
             bucket_snapshot: None,
             is_drill_running: false,
+            has_continuous_backup: false,
             channels: Vec::new(),
             applications: Vec::new(),
             etcd_users: None,
@@ -167,6 +169,7 @@ impl World {
             bucket_snapshot: self.bucket_snapshot.as_ref(),
             run_after: |_, at| Some(at.plus_millis(DAY)),
             is_drill_running: self.is_drill_running,
+            has_continuous_backup: self.has_continuous_backup,
             channels: &self.channels,
             applications: &self.applications,
             etcd_users: self.etcd_users.as_ref().map(|(auth, at)| (auth, *at)),
@@ -220,6 +223,7 @@ impl World {
             S::ClientVersions => self.patroni = Some(patroni("4.1.5")),
             S::Authentication => self.probed.has_authentication = Some(true),
             S::AutoReclaim => self.has_auto_reclaim = true,
+            S::ContinuousBackup => self.has_continuous_backup = true,
         }
     }
 
@@ -243,7 +247,7 @@ impl World {
 #[test]
 fn adopted_cluster_restarts_its_members_before_tls_and_enables_authentication_after_it() {
     assert_eq!(World::adopted().list().summary(), "Ready for production: 0 of 10");
-    assert_eq!(World::adopted().follow(), S::ALL);
+    assert_eq!(World::adopted().follow(), &S::ALL[..10]);
     assert_eq!(World::adopted().with(&S::ALL).list().summary(), "Ready for production");
 }
 
@@ -394,6 +398,19 @@ fn service_registry_is_not_kubernetes_and_a_folder_next_to_kubernetes_needs_a_us
     assert_eq!(statuses(&["/registry/web/1"]), [Open, Open]);
     assert_eq!(statuses(&["/k8s/namespaces/kube-system"]), [Done, NotApplicable]);
     assert_eq!(statuses(&["/k8s/namespaces/kube-system", "/billing/1"]), [Done, Open]);
+}
+
+#[test]
+fn kubernetes_is_offered_continuous_backup_with_its_estimate() {
+    let mut world = World::adopted();
+    world.probed.serves_kubernetes = Some(true);
+    assert!(world.step(S::ContinuousBackup).detail.contains("is not known"));
+
+    world.probed.log_bytes_per_hour = Some(1 << 30);
+    let step = world.step(S::ContinuousBackup);
+    assert!(step.detail.contains("1 GiB of log per hour, so a size limit of 4 GiB covers 4 hours."), "{step:?}");
+    assert_eq!(step.action, Some(StepAction::EnableContinuousBackup));
+    assert_eq!(world.with(&[S::ContinuousBackup]).status(S::ContinuousBackup), Done);
 }
 
 #[test]
@@ -594,7 +611,7 @@ proptest! {
 
         let mut codes = Vec::from_iter(world.list().steps.iter().map(|step| step.code));
         codes.sort();
-        prop_assert_eq!(codes, S::ALL);
+        prop_assert_eq!(codes, &S::ALL[..10]);
         for code in world.clone().follow() {
             let needs_login = code == S::Authentication
                 || (code == S::PatchRelease && world.probed.has_authentication == Some(true));
