@@ -4,6 +4,8 @@
 //! its `ObjectMeta`. Values that kube-apiserver encrypted start with `k8s:enc:`.
 
 mod cbor;
+pub mod guard;
+pub mod marks;
 mod metadata;
 pub mod restore;
 mod write_rate;

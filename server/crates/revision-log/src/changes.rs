@@ -1,7 +1,7 @@
 //! Lists the changes of a range of revisions. Both ends of a range are inclusive.
 
 use crate::decode;
-use crate::history::History;
+use crate::history::{History, Row};
 use crate::key_table::KeyTable;
 use crate::segment::{KeyAndLease, KeyValue};
 use quorate_disk::CheckedFile;
@@ -16,6 +16,10 @@ use std::vec;
 
 /// The limit for the rows that [`History::changed_keys`] returns. An undo stores them in the console's database.
 const MAX_TOTAL_ROW_BYTES: u64 = 1 << 30;
+
+/// Says whether a put only marks its key for deletion. It gets every row in order, and whether the row's key is
+/// selected. A deletion has only its key and its `mod_revision`.
+pub type MarkTest<'a> = &'a mut dyn FnMut(KeyValue, bool) -> bool;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChangedKey {
@@ -105,6 +109,16 @@ fn most_changed(counts: KeyTable<ChangeCount>) -> Vec<ChangeCount> {
     busiest.map(|(key, count)| ChangeCount { key: Key(key), ..count }).collect()
 }
 
+/// Whether `row` marks a key that already existed.
+fn marks_existing_key(row: &Row<'_>, is_selected: bool, is_mark: MarkTest<'_>) -> io::Result<bool> {
+    let mut change: KeyValue = decode(row.key_value)?;
+    if row.is_delete() {
+        change = KeyValue { key: change.key, mod_revision: row.revision.cast_signed(), ..KeyValue::default() };
+    }
+    let existed = change.version > 1;
+    Ok(is_mark(change, is_selected) && existed)
+}
+
 impl History {
     /// Counts the changes under `prefix`.
     pub fn summary(&mut self, from: u64, to: u64, prefix: &[u8]) -> io::Result<ChangeSummary> {
@@ -145,10 +159,23 @@ impl History {
     pub fn changed_keys(
         &mut self,
         selection: KeySelection,
+        range: (u64, u64),
+        last: u64,
+        rows: File,
+        includes_key: impl Fn(&[u8]) -> bool,
+    ) -> io::Result<ChangedKeys> {
+        self.changed_keys_before_marks(selection, range, last, rows, includes_key, None)
+    }
+
+    /// Like [`Self::changed_keys`], but [`ChangedKey::before`] is a mark only if the history has no earlier version.
+    pub fn changed_keys_before_marks(
+        &mut self,
+        selection: KeySelection,
         (from, to): (u64, u64),
         last: u64,
         rows: File,
         includes_key: impl Fn(&[u8]) -> bool,
+        mut mark_test: Option<MarkTest<'_>>,
     ) -> io::Result<ChangedKeys> {
         let before = from.saturating_sub(1);
         let (from, to, last) = if selection == KeySelection::Earlier { (0, before, before) } else { (from, to, last) };
@@ -176,9 +203,13 @@ impl History {
         let (mut offset, mut last_deletion, mut bulk_deletions) = (0, 0, std::collections::BTreeSet::new());
         self.scan(to, |row| {
             let KeyAndLease { key, lease } = decode(row.key_value)?;
-            if includes_key(&key)
-                && let Some(change) = keys.get_mut(&key)
-            {
+            let change = if includes_key(&key) { keys.get_mut(&key) } else { None };
+            let is_mark = match &mut mark_test {
+                Some(test) => marks_existing_key(row, change.is_some(), &mut **test)?,
+                None => false,
+            };
+            if let Some(change) = change {
+                let earlier = change.before;
                 let bytes = u32::try_from(row.key_value.len()).map_err(io::Error::other)?;
                 let stored = StoredRow { offset, bytes, is_put: !row.is_delete() };
                 match selection {
@@ -196,6 +227,9 @@ impl History {
                         }
                     }
                     KeySelection::Changed => change.after = stored,
+                }
+                if is_mark && earlier.is_put {
+                    change.before = earlier;
                 }
                 offset += u64::from(bytes);
                 out.write_all(row.key_value)?;

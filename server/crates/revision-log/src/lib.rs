@@ -12,7 +12,7 @@ mod spool;
 #[cfg(test)]
 mod tests;
 
-pub use changes::{ChangedKey, ChangedKeys};
+pub use changes::{ChangedKey, ChangedKeys, MarkTest};
 pub use history::History;
 pub use key_events::{KeyEvent, key_events};
 pub use segment::{Event, KeyValue, Revision, Segment};

@@ -236,6 +236,35 @@ fn key_that_came_and_went_by_itself_is_listed_without_a_value_unless_it_had_a_le
 }
 
 #[test]
+fn mark_is_the_value_to_restore_only_if_its_key_has_no_earlier_version() {
+    // Revisions 2 to 8. Version 0 is a deletion.
+    let changes = [(1, "first"), (2, "last"), (3, "mark"), (4, "mark"), (0, ""), (1, "mark"), (0, "")];
+    let revisions = (2_u64..).zip(changes).map(|(number, (version, value))| {
+        let row = KeyValue { key: "/a".into(), version, value: value.into(), ..KeyValue::default() };
+        let event = if version == 0 { Event::delete(row.key) } else { Event::put(&row) };
+        Revision { number, received_at: 0, events: vec![event] }
+    });
+    let segment = Segment { timeline: TIMELINE.into(), revisions: revisions.collect(), ..Segment::default() };
+    let mut history = History::after(1, tempfile().unwrap());
+    history.append(TIMELINE, segment.to_file()).unwrap();
+
+    for (selection, range, expected) in [
+        (KeySelection::LastValues, (3, 6), "last"),
+        (KeySelection::LastValues, (6, 6), "last"),
+        (KeySelection::Changed, (5, 6), "last"),
+        (KeySelection::Changed, (3, 6), "first"),
+        (KeySelection::Earlier, (6, 6), "last"),
+        (KeySelection::LastValues, (3, 8), "mark"),
+    ] {
+        let mut is_mark = |row: KeyValue, _: bool| row.value == b"mark";
+        let keys =
+            history.changed_keys_before_marks(selection, range, 8, tempfile().unwrap(), |_| true, Some(&mut is_mark));
+        let value = keys.unwrap().next().unwrap().unwrap().before.unwrap().value;
+        assert_eq!(value, expected.as_bytes(), "{selection:?} {range:?}");
+    }
+}
+
+#[test]
 fn key_is_found_in_a_segment_and_in_a_snapshot() {
     let mut segment = segment(2, 7);
     // A value that contains the encoded name of another key.
