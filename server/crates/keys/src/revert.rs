@@ -3,6 +3,8 @@
 
 use crate::bulk::{BATCH_BYTES, BATCH_KEYS, batches, read_existing_like};
 use crate::files::KeyRecord;
+use crate::kubernetes::guard::RestoreGuard;
+use crate::kubernetes::marks::ClusterMarks;
 use crate::{RangeReader, VisibleKeys};
 use quorate_domain::keys::Key;
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range};
@@ -19,6 +21,8 @@ pub struct KeyChange {
     /// Whether the recorded history has a change to the key after the range. Reading the live key is not enough,
     /// because a key that was recreated and deleted again looks unchanged.
     pub changed_later: bool,
+    /// Whether `before` is an encrypted Kubernetes object that may hide a deletion mark.
+    pub may_hide_mark: bool,
 }
 
 /// The keys that a range of revisions changed, sorted by key. Only a few batches are in memory.
@@ -61,11 +65,13 @@ impl KeyChanges {
     }
 
     /// Reads the readable keys that `prefix` had before the range from etcd's own history. The `after` records have no
-    /// values, so they only show which keys the range deleted.
+    /// values, so they only show which keys the range deleted. Objects under the prefixes `kubernetes` are read from
+    /// before their deletion began.
     pub async fn from_cluster(
         client: MemberClient,
         prefix: &Key,
         (from, to): (u64, u64),
+        kubernetes: &[Key],
         deadline: Duration,
     ) -> Result<Self, EtcdError> {
         let before = from.max(2) - 1;
@@ -79,6 +85,7 @@ impl KeyChanges {
         let mut reader = RangeReader::new(ranges, Some(before), false);
         let source = format!("etcd's own history at revision {before}, the last before the range");
 
+        let mut marks = ClusterMarks::new(client.clone(), kubernetes.to_vec(), before, deadline);
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             let at_end = Range { revision: to.cast_signed(), keys_only: true, ..Range::default() };
@@ -86,11 +93,16 @@ impl KeyChanges {
                 while !reader.is_done() {
                     let page = reader.fetch_page(&client, deadline).await?;
                     reader.advance(&page);
-                    for batch in batches(page.pairs.into_iter().map(KeyRecord::from).collect()) {
+                    let mut records = Vec::new();
+                    for pair in page.pairs {
+                        records.push(KeyRecord::from(marks.before_deletion(pair).await?));
+                    }
+                    for batch in batches(records) {
                         let mut after = read_existing_like(&client, &batch, &at_end, deadline).await?;
                         let changes = batch.into_iter().map(|record| KeyChange {
                             key: record.key.clone(),
                             after: after.remove(record.key.as_bytes()).map(KeyRecord::from),
+                            may_hide_mark: marks.doubtful.remove(record.key.as_bytes()),
                             before: Some(record),
                             changed_later: false,
                         });
@@ -152,6 +164,13 @@ impl KeyChange {
         KeyRecord { key: self.key.clone(), ..KeyRecord::default() }
     }
 
+    /// Adds the value that `action` writes, if any, to `guard`.
+    pub fn add_to(&self, guard: &mut RestoreGuard, action: RevertAction) {
+        if let Some(record) = self.before.as_ref().filter(|_| action.is_write()) {
+            guard.add(record.key.as_bytes(), &record.value, self.may_hide_mark);
+        }
+    }
+
     /// With `only_deleted`, the keys that exist at the end of the range stay as they are.
     pub fn decide(&self, current: Option<&Pair>, include_leased: bool, only_deleted: bool) -> RevertAction {
         let (before, after) = (self.before.as_ref(), self.after.as_ref());
@@ -198,7 +217,13 @@ mod tests {
 
     fn change(before: Option<&Pair>, after: Option<&Pair>) -> KeyChange {
         let record = |pair: Option<&Pair>| pair.cloned().map(KeyRecord::from);
-        KeyChange { key: Key::raw("/a"), before: record(before), after: record(after), changed_later: false }
+        KeyChange {
+            key: Key::raw("/a"),
+            before: record(before),
+            after: record(after),
+            changed_later: false,
+            may_hide_mark: false,
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub use warning::Warning;
 use effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, PkiWork, ReversibleActions, Run};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::operations::acceptance::Acceptance;
+use quorate_domain::operations::acceptance::{Acceptance, KUBERNETES_DELETION};
 use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
 use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{ClusterId, HostId};
@@ -231,6 +231,14 @@ impl Plan {
         for acceptance in accepted {
             acceptance.accept(&mut self.checks);
             acceptance.add_to(&mut self.params);
+        }
+
+        if accepted.contains(&KUBERNETES_DELETION) {
+            for action in self.steps.iter_mut().flat_map(|step| &mut step.lanes).flat_map(|lane| &mut lane.actions) {
+                if let Effect::Keys { call, .. } = &mut action.effect {
+                    call.remove_guard();
+                }
+            }
         }
     }
 

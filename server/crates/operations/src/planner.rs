@@ -302,11 +302,13 @@ pub trait SnapshotStore: Send + Sync {
     ) -> Result<ContentSummary, CallError>;
 
     /// Reads the keys that a range of revisions changed, from the continuous backup or from a snapshot's history.
+    /// Objects under the prefixes `kubernetes` are read from before their deletion began.
     async fn changed_keys(
         &self,
         cluster: &ClusterId,
         range: &ChangeRange,
         selection: KeySelection,
+        kubernetes: &[Key],
     ) -> Result<KeyChanges, CallError>;
 
     /// Reads the keys that a restore of `scope` can need: from `earlier`, or else exactly as they were before `from`.

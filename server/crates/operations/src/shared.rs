@@ -7,6 +7,7 @@ pub mod certificates;
 pub(crate) mod consistency;
 pub(crate) mod firewall;
 pub(crate) mod host_maintenance;
+pub(crate) mod kubernetes_deletion;
 pub(crate) mod kubernetes_objects;
 pub mod leftovers;
 pub(crate) mod managed_by;

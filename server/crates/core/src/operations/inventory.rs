@@ -24,6 +24,7 @@ use quorate_domain::{
 };
 use quorate_etcd::{Access, GuardedTxn, Pair, Write, content};
 use quorate_keys::files::KeyRecord;
+use quorate_keys::kubernetes::marks::RecordedMarks;
 use quorate_keys::revert::{KeyChange, KeyChanges};
 use quorate_operations::diagnosis::known_good::{Histories, KnownGoodSet};
 use quorate_operations::plan::effect::{ClusterTarget, ClusterUpdate, FencedData, HostCleanup, NewCluster, SshKeyWork};
@@ -360,8 +361,8 @@ impl CredentialStore for ConsoleInventory {
     }
 }
 
-fn key_changes(found: Result<(ChangedKeys, String), crate::CoreError>) -> Result<KeyChanges, CallError> {
-    let (changed, source) = found.map_err(|error| {
+fn key_changes(found: Result<(ChangedKeys, RecordedMarks, String), crate::CoreError>) -> Result<KeyChanges, CallError> {
+    let (changed, marks, source) = found.map_err(|error| {
         let Problem { title, detail, .. } = error.into();
         format!("{title}. {detail}").trim_end().to_owned()
     })?;
@@ -371,6 +372,7 @@ fn key_changes(found: Result<(ChangedKeys, String), crate::CoreError>) -> Result
     let last_checked_revision = changed.last_checked_revision;
     let keys = changed.map(move |change| {
         change.map(|change| KeyChange {
+            may_hide_mark: change.before.as_ref().is_some_and(|row| marks.may_hide_mark(&row.key, row.mod_revision)),
             key: Key(change.key),
             before: change.before.map(record),
             after: change.after.map(record),
@@ -472,8 +474,9 @@ impl SnapshotStore for ConsoleInventory {
         cluster: &ClusterId,
         range: &ChangeRange,
         selection: KeySelection,
+        kubernetes: &[Key],
     ) -> Result<KeyChanges, CallError> {
-        key_changes(self.0.backups.changed_keys(cluster, range, selection).await)
+        key_changes(self.0.backups.changed_keys(cluster, range, selection, kubernetes).await)
     }
 
     async fn kubernetes_objects(
@@ -483,7 +486,8 @@ impl SnapshotStore for ConsoleInventory {
         from: Option<u64>,
         earlier: Option<&EarlierState>,
     ) -> Result<KeyChanges, CallError> {
-        key_changes(self.0.backups.kubernetes_objects(cluster, scope, from, earlier).await)
+        let found = self.0.backups.kubernetes_objects(cluster, scope, from, earlier).await;
+        key_changes(found.map(|(keys, source)| (keys, RecordedMarks::default(), source)))
     }
 
     async fn earlier_backups(&self, cluster: &ClusterId, from: u64) -> Result<Vec<EarlierState>, CallError> {

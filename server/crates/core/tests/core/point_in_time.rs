@@ -104,7 +104,7 @@ impl Fixture {
         until(SETTLE_TIMEOUT, "the revision is recorded", async || {
             // Listing changes makes the recorder flush. The requested range does not exist, so no backup file is read.
             let range = change_range(u64::MAX, u64::MAX);
-            assert!(self.console.backups.changed_keys(&self.id, &range, KeySelection::Changed).await.is_err());
+            assert!(self.console.backups.changed_keys(&self.id, &range, KeySelection::Changed, &[]).await.is_err());
             self.pitr_windows().await.last().is_some_and(|(_, to)| *to >= revision)
         })
         .await;
@@ -184,7 +184,7 @@ async fn accidental_change_is_found_and_the_state_before_it_is_restored() {
     let summary = backups.change_summary(&fixture.permit().await, &change_range(3, 5)).await.unwrap();
     assert_eq!(summary.prefixes.iter().map(|count| count.key.to_string()).collect::<Vec<_>>(), ["/app/", "/other/"]);
     let accident = change_range(5, 5);
-    let (changed, _) = backups.changed_keys(&fixture.id, &accident, KeySelection::Changed).await.unwrap();
+    let (changed, ..) = backups.changed_keys(&fixture.id, &accident, KeySelection::Changed, &[]).await.unwrap();
     assert_eq!(changed.map(|key| key.unwrap().changed_later).collect::<Vec<_>>(), [true, false]);
     let (keys, key) = (&fixture.console.keys, Key::raw("/app/a"));
     let change = keys.recorded_change(&fixture.permit().await, &accident, &key, false).await.unwrap();
@@ -213,8 +213,12 @@ async fn soak_earlier_revision_is_rebuilt_from_a_snapshot_without_continuous_bac
     fixture.pitr_assert_restore_matches(&mut EtcdCluster::start(1).await, VERSION, &wanted).await;
     fixture.wait_for_content_verification(&fixture.pitr_build(3).await.unwrap().id).await;
     assert!(fixture.pitr_build(2).await.unwrap_err().title.contains("revision 2 is compacted"));
-    let (mut changed, _) =
-        fixture.console.backups.changed_keys(&fixture.id, &change_range(4, 4), KeySelection::Changed).await.unwrap();
+    let (mut changed, ..) = fixture
+        .console
+        .backups
+        .changed_keys(&fixture.id, &change_range(4, 4), KeySelection::Changed, &[])
+        .await
+        .unwrap();
     assert_eq!(changed.next().unwrap().unwrap().before.unwrap().value, b"2");
     fixture.console.stop().await;
 }

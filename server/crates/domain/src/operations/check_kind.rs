@@ -106,6 +106,9 @@ checks! {
             "Accept that these clients lose their endpoint");
     KubernetesState = "kubernetes_state", "kubernetes state",
         KUBERNETES_STATE = listed(&[Kind::DeleteKeys], "Accept that Kubernetes loses all objects");
+    KubernetesDeletion = "kubernetes_deletion", "kubernetes deletion" in "point-in-time#kubernetes-objects",
+        KUBERNETES_DELETION = listed(&[Kind::UndoChanges, Kind::ImportKeys, Kind::CopyKeys],
+            "Accept that these objects may not stay");
     OpenV2Api = "open_v2_api", "open v2 API" in "etcd-users#the-v2-api",
         OPEN_V2_API = listed(&[Kind::SetAuthentication], "Accept that the v2 keys stay open");
     AuthBypass = "auth_bypass", "auth bypass",

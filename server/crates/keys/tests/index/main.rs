@@ -188,7 +188,7 @@ async fn deleted_keys_are_read_from_the_parts_of_a_folder_that_the_user_may_read
 
     let reader = etcd.client(&RawCredentials { user: "reader".into(), password: "reads".into(), ..etcd.credentials() });
     let folder = Key::raw("/app/");
-    let changes = KeyChanges::from_cluster(reader, &folder, (deleted, deleted), CALL_TIMEOUT).await;
+    let changes = KeyChanges::from_cluster(reader, &folder, (deleted, deleted), &[], CALL_TIMEOUT).await;
     let (mut changes, mut found) = (changes.expect("the readable keys"), Vec::new());
     while let Some(batch) = changes.next_batch().await.expect("a batch") {
         found.extend(batch.into_iter().map(|change| change.key));

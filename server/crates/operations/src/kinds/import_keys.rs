@@ -84,6 +84,7 @@ pub(super) fn put_steps(
     let is_rollback_atomic = forecast.is_some_and(|forecast| forecast.rollback_split_reason.is_none());
     let backup = KeysCall::BackUp { file: file.clone(), purpose: format!("before {}", kind.name()) };
     let put = KeysCall::Put { file: file.clone(), mode, revision, allow_permanent, atomic };
+    let put = put.guarded(forecast.map(|forecast| forecast.kubernetes.as_slice()).unwrap_or_default());
     vec![
         bulk::step("keep", "Back up the current values to an encrypted file", target, backup, None),
         bulk::step("put", "Write the keys", target, put, Some(KeysCall::UndoPut { file, atomic: is_rollback_atomic })),

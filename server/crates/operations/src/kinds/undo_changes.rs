@@ -8,6 +8,7 @@ use crate::plan::effect::{ClusterTarget, KeysCall};
 use crate::plan::{Plan, Warning};
 use crate::planner::Planner;
 use crate::shared::bulk::{self, MAX_SAMPLE_KEYS, MAX_SCAN_TIME, PROBE_TIMEOUT, REQUEST_TIMEOUT};
+use crate::shared::kubernetes_deletion;
 use crate::shared::membership::load_record;
 use quorate_domain::backups::continuous::{EarlierState, UndoChangesParams};
 use quorate_domain::clusters::ClusterRecord;
@@ -17,6 +18,7 @@ use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_keys::bulk::read_existing;
 use quorate_keys::files::KeyRecord;
+use quorate_keys::kubernetes::guard::{Hazards, RestoreGuard};
 use quorate_keys::revert::{KeyChanges, RevertAction};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,8 +39,9 @@ struct UndoPreview {
     last_checked_revision: u64,
     /// For each action, the total number of keys and a list of the first few keys.
     actions: BTreeMap<RevertAction, (u64, Vec<Key>)>,
-    /// The prefixes of the Kubernetes clusters.
+    /// The Kubernetes prefixes that the keys can be in.
     kubernetes: Vec<Key>,
+    hazards: Hazards,
     has_kubernetes_keys: bool,
 }
 
@@ -70,6 +73,7 @@ impl UndoPreview {
         let changes_nothing = self.scanned >= self.keys && !self.actions.keys().any(|action| action.is_write());
         let verdict = if changes_nothing { Verdict::Fail } else { Verdict::Pass };
         let mut checks = vec![Check::new(CheckKind::Keys, "", verdict, message, "No keys would change")];
+        checks.extend(kubernetes_deletion::checks(&self.hazards));
         for (action, (count, sample)) in self.actions.iter().filter(|(action, _)| **action != RevertAction::Same) {
             let check = bulk::sample_keys_check(sample, *count, &format!("keys {}", action.label()));
             checks.extend(check);
@@ -132,9 +136,10 @@ async fn find_keys(
     planner: &Planner,
     record: &ClusterRecord,
     params: &UndoChangesParams,
+    kubernetes: &[Key],
 ) -> Result<(KeyChanges, Option<(EarlierState, String)>), CallError> {
     let (id, target, range) = (&record.id, ClusterTarget::from(record), params.range());
-    let reason = match planner.keys_to_undo(id, &target, &range, params.only_deleted, None).await {
+    let reason = match planner.keys_to_undo(id, &target, &range, params.only_deleted, None, kubernetes).await {
         Ok(changes) => return Ok((changes, None)),
         Err(error) if !params.only_deleted || params.timeline.is_some() => return Err(error),
         Err(error) => error.to_string(),
@@ -154,7 +159,7 @@ async fn find_keys(
 
     let mut problems = vec![reason];
     for state in states {
-        match planner.keys_to_undo(id, &target, &range, true, Some(&state)).await {
+        match planner.keys_to_undo(id, &target, &range, true, Some(&state), kubernetes).await {
             Ok(changes) => return Ok((changes, Some((state, problems.swap_remove(0))))),
             Err(error) => problems.push(error.to_string()),
         }
@@ -171,11 +176,13 @@ async fn preview(
     let target = ClusterTarget::from(record);
     let client = planner.any_voter_client(&target, PROBE_TIMEOUT).await?;
     let kubernetes = planner.kubernetes_prefixes(&target, &client).await;
-    let Ok(found) = timeout_at(deadline, find_keys(planner, record, params)).await else {
+    let kubernetes = kubernetes_deletion::overlapping(kubernetes, &params.prefix);
+    let Ok(found) = timeout_at(deadline, find_keys(planner, record, params, &kubernetes)).await else {
         return Err("the console is still fetching the history from backup storage; review the plan again".into());
     };
     let (mut changes, earlier) = found?;
 
+    let mut guard = RestoreGuard::new(kubernetes.clone());
     let mut preview = UndoPreview {
         keys: changes.count,
         source: changes.source.clone(),
@@ -190,12 +197,15 @@ async fn preview(
         let existing = read_existing(&client, &keys, REQUEST_TIMEOUT).await?;
         for change in batch {
             let current = existing.get(change.key.as_bytes());
-            preview.add(&change.key, change.decide(current, params.include_leased, params.only_deleted));
+            let action = change.decide(current, params.include_leased, params.only_deleted);
+            preview.add(&change.key, action);
+            change.add_to(&mut guard, action);
         }
         if Instant::now() >= deadline {
             break;
         }
     }
+    preview.hazards = guard.hazards(&client, preview.scanned >= preview.keys, REQUEST_TIMEOUT).await?;
     Ok(preview)
 }
 
@@ -208,15 +218,18 @@ fn build_plan(
     // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
     let title = format!("{}: undo revisions {} to {}", record.name, range.from_revision, range.to_revision);
     let mut plan = bulk::plan(KIND, record, title, serde_json::to_value(params)?);
+    let roots = preview.as_ref().map(|preview| preview.kubernetes.clone()).unwrap_or_default();
     let save = KeysCall::SaveChanges {
         range,
         include_leased: params.include_leased,
         only_deleted: params.only_deleted,
         earlier: preview.as_ref().ok().and_then(|preview| Some(preview.earlier.as_ref()?.0.clone())),
+        kubernetes: roots.clone(),
     };
+    let (save, revert) = (save.guarded(&roots), KeysCall::Revert.guarded(&roots));
     plan.steps = vec![
         bulk::step("keep", "Save the earlier and the current values to encrypted files", &target, save, None),
-        bulk::step("revert", "Revert the keys", &target, KeysCall::Revert, Some(KeysCall::UndoRevert)),
+        bulk::step("revert", "Revert the keys", &target, revert, Some(KeysCall::UndoRevert)),
     ];
     if params.prefix.is_empty() {
         let changes = if params.only_deleted { "deletions" } else { "changes" };

@@ -8,6 +8,7 @@ use crate::plan::effect::{ClusterTarget, Effect, KeysCall, describe_prefix};
 use crate::plan::steps::ReversibleActions;
 use crate::plan::{Lane, Plan, Step, Warning};
 use crate::planner::Planner;
+use crate::shared::kubernetes_deletion;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState, KeySelection};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
@@ -22,6 +23,7 @@ use quorate_etcd::{MemberClient, TxnLimit, TxnSize};
 use quorate_keys::RangeReader;
 use quorate_keys::bulk::{self, Decision, ImportRules, invalid_reason, oversize_warning};
 use quorate_keys::files::{KeyRecord, with_record_number};
+use quorate_keys::kubernetes::guard::{Hazards, RestoreGuard};
 use quorate_keys::revert::KeyChanges;
 use quorate_rules::keys::needs_cluster_name;
 use secrecy::ExposeSecret;
@@ -68,6 +70,9 @@ pub(crate) struct ImportForecast {
     /// The first keys that would be created or overwritten.
     pub sample: Vec<Key>,
     pub has_kubernetes_keys: bool,
+    /// The Kubernetes prefixes that the records can be in.
+    pub kubernetes: Vec<Key>,
+    pub hazards: Hazards,
     /// Why the writes, or their rollback, need several transactions.
     pub split_reason: Option<String>,
     pub rollback_split_reason: Option<String>,
@@ -197,23 +202,24 @@ impl Planner {
         range: &ChangeRange,
         only_deleted: bool,
         earlier: Option<&EarlierState>,
+        kubernetes: &[Key],
     ) -> Result<KeyChanges, CallError> {
         let (timeline, snapshot) = match earlier {
             None => {
                 let selection = if only_deleted { KeySelection::LastValues } else { KeySelection::Changed };
-                return self.snapshots.changed_keys(id, range, selection).await;
+                return self.snapshots.changed_keys(id, range, selection, kubernetes).await;
             }
             Some(EarlierState::Cluster) => {
                 let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
                 let prefix = range.prefix.clone().unwrap_or_default();
                 let revisions = (range.from_revision.0, range.to_revision.0);
-                return Ok(KeyChanges::from_cluster(client, &prefix, revisions, REQUEST_TIMEOUT).await?);
+                return Ok(KeyChanges::from_cluster(client, &prefix, revisions, kubernetes, REQUEST_TIMEOUT).await?);
             }
             Some(EarlierState::Log(timeline)) => (Some(timeline.clone()), None),
             Some(EarlierState::Snapshot(snapshot)) => (None, Some(snapshot.clone())),
         };
         let range = ChangeRange { timeline, snapshot, ..range.clone() };
-        self.snapshots.changed_keys(id, &range, KeySelection::Earlier).await
+        self.snapshots.changed_keys(id, &range, KeySelection::Earlier, kubernetes).await
     }
 
     /// Predicts the effect of writing the records to `cluster`.
@@ -224,8 +230,10 @@ impl Planner {
         rules: ImportRules,
     ) -> Result<ImportForecast, CallError> {
         let client = self.any_voter_client(cluster, PROBE_TIMEOUT).await?;
-        let kubernetes = self.kubernetes_prefixes(cluster, &client).await;
         let mut records = RecordBatches::open(self, origin).await?;
+        let kubernetes = self.kubernetes_prefixes(cluster, &client).await;
+        let kubernetes = kubernetes_deletion::overlapping(kubernetes, &records.prefix);
+        let mut guard = RestoreGuard::new(kubernetes.clone());
         let mut forecast = ImportForecast { records: records.count, ..ImportForecast::default() };
         let deadline = Instant::now() + MAX_SCAN_TIME;
         let mut bytes = 0;
@@ -241,12 +249,15 @@ impl Planner {
                 forecast.add_record(record, decision);
                 if matches!(decision.action, ImportAction::Add | ImportAction::Change) {
                     forecast.has_kubernetes_keys |= is_under(&kubernetes, record.key.as_bytes());
+                    guard.add(record.key.as_bytes(), &record.value, false);
                     size.add_write(record.key.0.len(), record.value.len());
                     rollback_size.add_write(record.key.0.len(), decision.current_bytes);
                 }
             }
         }
 
+        forecast.hazards = guard.hazards(&client, forecast.scanned >= forecast.records, REQUEST_TIMEOUT).await?;
+        forecast.kubernetes = kubernetes;
         forecast.split_reason = match forecast.scanned < forecast.records {
             true => Some("the source is too large to check completely".into()),
             false => split_reason(&client, size).await,
@@ -344,6 +355,7 @@ impl ImportForecast {
         if let Some(reason) = &self.oversize_warning {
             checks.push(Check::new(CheckKind::Size, "", Verdict::Warn, reason.clone(), bulk::OVERSIZED_ADVICE));
         }
+        checks.extend(kubernetes_deletion::checks(&self.hazards));
         checks.extend(sample_keys_check(&self.sample, self.adds + self.changes, "keys to create or overwrite"));
         checks
     }
@@ -401,6 +413,8 @@ struct RecordBatches<'a> {
     planner: &'a Planner,
     source: BatchSource<'a>,
     count: u64,
+    /// The common prefix of the records.
+    prefix: Key,
     batches: VecDeque<Vec<KeyRecord>>,
 }
 
@@ -411,11 +425,11 @@ enum BatchSource<'a> {
 
 impl<'a> RecordBatches<'a> {
     async fn open(planner: &'a Planner, origin: &'a RecordOrigin) -> Result<Self, CallError> {
-        let (source, count) = match origin {
+        let (source, count, prefix) = match origin {
             RecordOrigin::File(id) => {
                 let stored = planner.key_files.key_file(id).await?;
                 let stored = stored.ok_or_else(|| format!("file {id} is no longer available"))?;
-                (BatchSource::File { id, next: 0, parts: stored.parts }, stored.file.keys.0)
+                (BatchSource::File { id, next: 0, parts: stored.parts }, stored.file.keys.0, stored.prefix)
             }
             RecordOrigin::Range(cluster, prefix, revision, to) => {
                 let client = planner.any_voter_client(cluster, PROBE_TIMEOUT).await?;
@@ -428,10 +442,11 @@ impl<'a> RecordBatches<'a> {
                         to,
                     },
                     0,
+                    to.clone(),
                 )
             }
         };
-        Ok(Self { planner, source, count, batches: VecDeque::new() })
+        Ok(Self { planner, source, count, prefix, batches: VecDeque::new() })
     }
 
     async fn next(&mut self) -> Result<Option<Vec<KeyRecord>>, CallError> {

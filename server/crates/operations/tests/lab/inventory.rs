@@ -160,6 +160,7 @@ impl SnapshotStore for FakeInventory {
         _cluster: &ClusterId,
         _range: &ChangeRange,
         _selection: KeySelection,
+        _kubernetes: &[Key],
     ) -> Result<KeyChanges, CallError> {
         Err("this inventory records no history".into())
     }

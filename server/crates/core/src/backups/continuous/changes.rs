@@ -15,8 +15,10 @@ use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::Scope;
 use quorate_domain::plural::pluralize;
 use quorate_domain::{ClusterId, Problem, SnapshotId};
+use quorate_etcd::Pair;
+use quorate_keys::kubernetes::marks::RecordedMarks;
 use quorate_keys::kubernetes::restore::key_filter;
-use quorate_revision_log::{ChangedKey, ChangedKeys, History};
+use quorate_revision_log::{ChangedKey, ChangedKeys, History, KeyValue, MarkTest};
 use quorate_store::SnapshotFilter;
 use std::io;
 use std::sync::Arc;
@@ -80,24 +82,35 @@ impl Backups {
 
     /// Returns the selected keys with their rows before and after the range, and a description of their source. The
     /// result has unmasked values, so the caller must check that the user may read snapshots.
+    ///
+    /// Objects under the prefixes `kubernetes` are read from before their deletion began.
     pub async fn changed_keys(
         &self,
         cluster: &ClusterId,
         range: &ChangeRange,
         selection: KeySelection,
-    ) -> Result<(ChangedKeys, String), CoreError> {
+        kubernetes: &[Key],
+    ) -> Result<(ChangedKeys, RecordedMarks, String), CoreError> {
         let (from, to) = (range.from_revision.0, range.to_revision.0);
         let prefix = range.prefix.clone().unwrap_or_default();
         let rows = self.scratch_file()?;
         let is_earlier = selection == KeySelection::Earlier;
+        let (mut marks, has_kubernetes) = (RecordedMarks::new(kubernetes.to_vec(), from), !kubernetes.is_empty());
         let read = move |history: &mut History, last: u64| {
             let from = if is_earlier { last.max(history.oldest_revision()) + 1 } else { from };
-            history.changed_keys(selection, (from, to), last, rows, |key| prefix.is_prefix_of(key))
+            let mut is_mark = |row: KeyValue, is_selected: bool| {
+                let KeyValue { key, value, create_revision, mod_revision, version, lease } = row;
+                marks.observe(&Pair { key, value, create_revision, mod_revision, version, lease }, is_selected)
+            };
+            let mark_test = has_kubernetes.then_some(&mut is_mark as MarkTest<'_>);
+            let includes_key = |key: &[u8]| prefix.is_prefix_of(key);
+            let keys = history.changed_keys_before_marks(selection, (from, to), last, rows, includes_key, mark_test);
+            keys.map(|keys| (keys, marks))
         };
 
         let extent = if is_earlier { Extent::Earlier } else { Extent::All };
-        let (keys, source) = self.read_history(cluster, range, extent, read).await?;
-        Ok((keys, self.describe_source(cluster, &source).await?))
+        let ((keys, marks), source) = self.read_history(cluster, range, extent, read).await?;
+        Ok((keys, marks, self.describe_source(cluster, &source).await?))
     }
 
     /// Returns the keys that a restore of `scope` can need: from `earlier`, or else exactly as they were before `from`.

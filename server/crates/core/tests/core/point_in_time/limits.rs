@@ -14,7 +14,7 @@ impl Fixture {
         let revision = self.revision().await;
         until(SETTLE_TIMEOUT, "the segment is stored", async || {
             let range = change_range(u64::MAX, u64::MAX);
-            assert!(self.console.backups.changed_keys(&self.id, &range, KeySelection::Changed).await.is_err());
+            assert!(self.console.backups.changed_keys(&self.id, &range, KeySelection::Changed, &[]).await.is_err());
             let row = self.store.continuous_backup(&self.id).await.unwrap().unwrap();
             row.state.position.is_some_and(|position| position.revision == revision)
         })
@@ -104,7 +104,7 @@ async fn old_part_of_the_log_yields_to_a_segment_only_if_that_then_fits() {
     let revision = fixture.pitr_put("/larger", &"x".repeat(2 * LARGE_BYTES)).await.0;
     until(SETTLE_TIMEOUT, "the segment does not fit", async || {
         let range = change_range(u64::MAX, u64::MAX);
-        assert!(fixture.console.backups.changed_keys(&fixture.id, &range, KeySelection::Changed).await.is_err());
+        assert!(fixture.console.backups.changed_keys(&fixture.id, &range, KeySelection::Changed, &[]).await.is_err());
         fixture.pitr_status().await.problem.contains("size limit")
     })
     .await;

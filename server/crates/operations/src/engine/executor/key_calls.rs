@@ -6,6 +6,7 @@
 
 mod batch;
 mod file;
+mod guard;
 mod kubernetes;
 mod revert;
 mod send;
@@ -22,6 +23,7 @@ use quorate_domain::operations::format_thousands;
 use quorate_etcd::{GuardedTxn, MemberClient, Write};
 use quorate_keys::bulk::ImportRules;
 use quorate_keys::files::KeyRecord;
+use quorate_keys::kubernetes::guard::RestoreGuard;
 use quorate_keys::{RangeReader, bulk};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,6 +39,7 @@ struct BulkRun<'a> {
     /// The most writes per transaction. It shrinks if the cluster's limits are below the size of a batch.
     max_writes: usize,
     tally: BulkKeyCounts,
+    guard: RestoreGuard,
 }
 
 impl StepExecutor {
@@ -47,9 +50,18 @@ impl StepExecutor {
         cluster: &ClusterTarget,
         call: &KeysCall,
     ) -> Result<(), OperationError> {
-        let (max_writes, tally) = (bulk::BATCH_KEYS, BulkKeyCounts::default());
-        let mut run = BulkRun { executor: self, location, cluster, client: None, max_writes, tally };
+        let (max_writes, tally, guard) = (bulk::BATCH_KEYS, BulkKeyCounts::default(), RestoreGuard::default());
+        let mut run = BulkRun { executor: self, location, cluster, client: None, max_writes, tally, guard };
+        let call = match call {
+            KeysCall::Guarded { kubernetes, call } => {
+                run.start_guard(kubernetes, call).await?;
+                &**call
+            }
+            call => call,
+        };
+
         match call {
+            KeysCall::Guarded { .. } => Err(CallError::from("the plan has a guard inside a guard").into()),
             KeysCall::Export { prefix, renamed, revision, into, purpose } => {
                 run.export(prefix, renamed.as_ref(), revision.0, into, purpose).await
             }
@@ -64,8 +76,8 @@ impl StepExecutor {
             }
             KeysCall::UndoPut { file, atomic } => run.undo_put(file, *atomic).await,
             KeysCall::Delete { .. } => run.delete().await,
-            KeysCall::SaveChanges { range, include_leased, only_deleted, earlier } => {
-                run.save_changes(range, *include_leased, *only_deleted, earlier.as_ref()).await
+            KeysCall::SaveChanges { range, include_leased, only_deleted, earlier, kubernetes } => {
+                run.save_changes(range, *include_leased, *only_deleted, earlier.as_ref(), kubernetes).await
             }
             KeysCall::Revert => run.revert().await,
             KeysCall::UndoRevert => run.undo_revert().await,

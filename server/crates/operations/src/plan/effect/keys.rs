@@ -92,6 +92,12 @@ pub enum KeysCall {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         atomic: bool,
     },
+    /// Runs a `Put`, `SaveChanges` or `Revert`, but fails at objects that would not stay in Kubernetes.
+    Guarded {
+        /// The Kubernetes prefixes.
+        kubernetes: Vec<Key>,
+        call: Box<KeysCall>,
+    },
     /// Rolls back `Put`: restores or deletes the keys that have not changed since.
     #[serde(rename = "put_back")]
     UndoPut {
@@ -116,6 +122,9 @@ pub enum KeysCall {
         /// The source of the deleted keys, if no backup has the range.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         earlier: Option<EarlierState>,
+        /// The Kubernetes prefixes, whose objects are taken from before their deletion began.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        kubernetes: Vec<Key>,
     },
     /// Returns the keys of `SaveChanges` to their earlier state, unless they have changed since.
     Revert,
@@ -130,6 +139,17 @@ pub enum KeysCall {
 }
 
 impl KeysCall {
+    /// Guards the objects under the prefixes `kubernetes`, if there are any.
+    pub(crate) fn guarded(self, kubernetes: &[Key]) -> Self {
+        if kubernetes.is_empty() { self } else { Self::Guarded { kubernetes: kubernetes.to_vec(), call: self.into() } }
+    }
+
+    pub(crate) fn remove_guard(&mut self) {
+        if let Self::Guarded { call, .. } = self {
+            *self = call.as_ref().clone();
+        }
+    }
+
     pub fn summary(&self) -> String {
         match self {
             Self::Export { prefix, renamed, revision, .. } => {
@@ -161,6 +181,11 @@ impl KeysCall {
                 let leases = if *allow_permanent { "; create keys whose lease is gone without a lease" } else { "" };
                 format!("put {}{}; {existing_keys}{leases}", file.label(), in_one_txn(*atomic))
             }
+            Self::Guarded { call, .. } => format!(
+                "{}; stop at a Kubernetes object that has a deletionTimestamp, or whose namespace or CRD is \
+                 terminating or missing",
+                call.summary()
+            ),
             Self::UndoPut { file, atomic } => {
                 let (file, txn) = (file.label(), in_one_txn(*atomic));
                 format!("restore the previous values for {file}{txn}, except keys that changed after the put")
@@ -175,14 +200,15 @@ impl KeysCall {
                 describe_earlier_state(earlier),
                 if *include_leased { "" } else { "; skip leased keys" },
             ),
-            Self::SaveChanges { range, include_leased, only_deleted, earlier: None } => format!(
+            Self::SaveChanges { range, include_leased, only_deleted, earlier: None, kubernetes } => format!(
                 "get {} before and after their changes in revisions {} to {}, and save them to encrypted files on the \
-                 console; skip keys that changed later{}{}",
+                 console; skip keys that changed later{}{}{}",
                 describe_prefix(&range.prefix.clone().unwrap_or_default()),
                 range.from_revision,
                 range.to_revision,
                 if *include_leased { "" } else { " and leased keys" },
-                if *only_deleted { "; take only deleted keys" } else { "" }
+                if *only_deleted { "; take only deleted keys" } else { "" },
+                if kubernetes.is_empty() { "" } else { "; take Kubernetes objects from before their deletion began" }
             ),
             Self::Revert => {
                 "del the created keys and put the earlier values, except keys that changed after they were saved".into()

@@ -6,6 +6,7 @@ use super::batch::{BatchAction, Transition};
 use crate::error::{CallError, OperationError};
 use crate::plan::effect::KeyFileRef;
 use quorate_domain::backups::continuous::{ChangeRange, EarlierState};
+use quorate_domain::keys::Key;
 use quorate_domain::operations::format_thousands;
 use quorate_keys::files::KeyRecord;
 use quorate_keys::revert::RevertAction;
@@ -18,6 +19,7 @@ impl BulkRun<'_> {
         include_leased: bool,
         only_deleted: bool,
         earlier: Option<&EarlierState>,
+        kubernetes: &[Key],
     ) -> Result<(), OperationError> {
         // Both files must come from the same selection. The backup is finished last, so both are written again if it is
         // incomplete.
@@ -28,7 +30,8 @@ impl BulkRun<'_> {
         let executor = self.executor;
         let cluster =
             executor.task.cluster.as_ref().ok_or_else(|| CallError::from("the operation has no cluster ID"))?;
-        let mut changes = executor.planner.keys_to_undo(cluster, self.cluster, range, only_deleted, earlier).await?;
+        let mut changes =
+            executor.planner.keys_to_undo(cluster, self.cluster, range, only_deleted, earlier, kubernetes).await?;
         executor.print(self.location, format!("source: {}", changes.source));
         self.tally.total = changes.count;
         let mut counts = BTreeMap::<RevertAction, u64>::new();
@@ -39,6 +42,7 @@ impl BulkRun<'_> {
             for change in &batch {
                 let action = change.decide(existing.get(change.key.as_bytes()), include_leased, only_deleted);
                 *counts.entry(action).or_default() += 1;
+                change.add_to(&mut self.guard, action);
                 if !action.is_write() {
                     continue;
                 }
@@ -55,6 +59,7 @@ impl BulkRun<'_> {
         for (action, count) in counts {
             executor.print(self.location, format!("keys: {} {}", format_thousands(count), action.label()));
         }
+        self.check_guard().await?;
         self.finish_file(before).await?;
         Ok(self.finish_file(after).await?)
     }

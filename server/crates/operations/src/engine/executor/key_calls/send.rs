@@ -6,6 +6,7 @@ use super::{BulkRun, REQUEST_TIMEOUT};
 use crate::error::CallError;
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, RangeReply, TxnOutcome};
 use quorate_keys::files::KeyRecord;
+use quorate_keys::kubernetes::guard::{Hazards, RestoreGuard};
 use quorate_keys::{RangeReader, bulk};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +26,10 @@ impl BulkRun<'_> {
         loop {
             attempt += 1;
             match action.plan(&self.connect().await?, batch).await {
-                Ok(batch_plan) => return Ok(batch_plan),
+                Ok(batch_plan) => {
+                    self.guard_batch(&batch_plan).await?;
+                    return Ok(batch_plan);
+                }
                 Err(error) => self.back_off(&error, attempt).await?,
             }
         }
@@ -150,6 +154,17 @@ impl BulkRun<'_> {
             attempt += 1;
             match bulk::read_existing(&self.connect().await?, batch, REQUEST_TIMEOUT).await {
                 Ok(existing) => return Ok(existing),
+                Err(error) => self.back_off(&error, attempt).await?,
+            }
+        }
+    }
+
+    pub(super) async fn read_hazards(&mut self, guard: &RestoreGuard) -> Result<Hazards, CallError> {
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            match guard.hazards(&self.connect().await?, true, REQUEST_TIMEOUT).await {
+                Ok(hazards) => return Ok(hazards),
                 Err(error) => self.back_off(&error, attempt).await?,
             }
         }
