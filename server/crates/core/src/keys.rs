@@ -14,6 +14,7 @@ mod export;
 mod files;
 mod follow;
 mod history;
+mod kubernetes;
 mod leases;
 mod masked;
 mod members;

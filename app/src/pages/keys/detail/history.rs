@@ -203,7 +203,11 @@ pub(crate) async fn restore(
     let restore = RestoreKey { key: key.clone(), revision, timeline, expected_revision, allow_permanent };
     let response = rpc::keys::restore_key(selected.browser.cluster(), restore).await?;
     if response.outcome == EditOutcome::Done {
-        let message = format!("Restored {key} to its value at rev {}.", format::count(revision.0));
+        // A note can name another revision, if this one has a Kubernetes deletion mark.
+        let message = match response.note.is_empty() {
+            true => format!("Restored {key} to its value at rev {}.", format::count(revision.0)),
+            false => format!("Restored {key}."),
+        };
         selected.on_edited(&key, message, &response);
     }
     Ok(response.outcome)

@@ -50,7 +50,7 @@ impl Keys {
     }
 
     /// Restores the permit's key to its value at a revision of its history. An existing key keeps its lease, and a
-    /// recreated key gets the lease that it had.
+    /// recreated key gets the lease that it had. A deleted Kubernetes object returns from before its deletion mark.
     ///
     /// Fails with `Invalid` at `revision` if the key did not exist at that revision.
     pub async fn restore_key(
@@ -72,6 +72,11 @@ impl Keys {
         let Some(historical) = self.key_version(cluster, key, revision, restore.timeline.as_ref()).await? else {
             return Err(Problem::field("revision", format!("The key did not exist at revision {revision}")).into());
         };
+        let requested = historical.mod_revision;
+        let (historical, note) =
+            self.restorable_version(cluster, historical, restore.timeline.as_ref(), before.is_none()).await?;
+        let revision = if historical.mod_revision == requested { revision } else { historical.mod_revision };
+
         let lease = match before {
             Some(_) => PutLease::Keep,
             None => self.lease_for_recreation(cluster, meta_of(&historical).lease, restore.allow_permanent).await?,
@@ -82,6 +87,7 @@ impl Keys {
             Some(timeline) => format!("as of revision {revision} in timeline {timeline}"),
             None => format!("as of revision {revision}"),
         };
+        edit.note = note;
         self.send_edit(edit).await
     }
 

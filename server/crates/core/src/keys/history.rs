@@ -53,7 +53,7 @@ pub(super) fn logged_pair(row: KeyValue) -> Pair {
     Pair { key, value, create_revision, mod_revision, version, lease }
 }
 
-fn saved_pair(record: &UndoRecord) -> Pair {
+pub(super) fn saved_pair(record: &UndoRecord) -> Pair {
     let meta = &record.undo.before;
     Pair {
         key: record.undo.key.0.clone(),
@@ -132,6 +132,26 @@ impl Keys {
             Some(pair) => Ok(Some(pair)),
             None => self.logged_version(cluster, key, revision, &timeline).await?.ok_or_else(|| compaction.into()),
         }
+    }
+
+    /// Returns the key's newest known version before `revision`, unless that is a deletion.
+    pub(super) async fn version_before(
+        &self,
+        cluster: &ClusterId,
+        key: &Key,
+        revision: i64,
+        timeline: Option<&TimelineId>,
+    ) -> Result<Option<Pair>, CoreError> {
+        let timeline = self.find_timeline(cluster, timeline).await?;
+        let (latest, current) = self.read_key(cluster, key.as_bytes(), 0).await?;
+        if timeline.is_current && latest.as_ref().is_some_and(|pair| pair.mod_revision < revision) {
+            return Ok(latest);
+        }
+
+        let query = HistoryQuery { key: key.clone(), before: Some(to_api_revision(revision)), ..Default::default() };
+        let walk = Walk::new(self, cluster, &query, &timeline, Instant::now()).first_only();
+        let found = walk.run(latest, current).await?;
+        Ok(found.versions.into_iter().next().and_then(|version| version.pair))
     }
 
     async fn find_timeline(&self, cluster: &ClusterId, id: Option<&TimelineId>) -> Result<Timeline, CoreError> {

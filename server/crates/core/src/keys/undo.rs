@@ -7,7 +7,7 @@
 
 use super::edit::read::{meta_of, to_etcd_revision};
 use super::edit::send::Edit;
-use super::history::LastChange;
+use super::history::{LastChange, saved_pair};
 use crate::error::CoreError;
 use crate::keys::Keys;
 use crate::permit::{Permit, act};
@@ -86,6 +86,7 @@ impl Keys {
                 return self.conflict_response(key_permit.actor(), cluster, key, revision, note.to_owned()).await;
             }
         }
+        self.restorable_version(cluster, saved_pair(&record), None, false).await?;
         let edit = self.build_undo_edit(&key_permit, cluster, &record, current, allow_permanent).await?;
         self.send_edit(edit).await
     }

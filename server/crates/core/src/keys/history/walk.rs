@@ -114,6 +114,11 @@ impl<'a> Walk<'a> {
         }
     }
 
+    /// Ends the walk at the first version.
+    pub fn first_only(self) -> Self {
+        Self { limit: 0, ..self }
+    }
+
     /// `latest` is the key at etcd's current `revision`.
     pub async fn run(mut self, latest: Option<Pair>, revision: i64) -> Result<Found, CoreError> {
         if self.is_in_etcd && self.before > revision {
