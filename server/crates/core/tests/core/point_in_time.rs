@@ -4,6 +4,7 @@ mod bucket;
 mod encryption;
 mod interruptions;
 mod key_history;
+mod kubernetes_marks;
 mod large_revisions;
 mod leases;
 mod limits;
