@@ -174,6 +174,7 @@ impl Console {
         self.backups.start_conversion_job(jobs);
         self.backups.start_ownership_job(jobs);
         self.keys.start_idle_eviction_job(jobs);
+        self.keys.start_deletion_job(jobs);
         self.operations.start_host_task_job(jobs);
         self.operations.start_excluded_host_job(jobs);
         self.operations.start_renewal_job(jobs);

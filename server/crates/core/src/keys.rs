@@ -7,6 +7,7 @@ mod bulk_access;
 pub(crate) mod client;
 mod closed;
 mod compare;
+mod deletions;
 mod differences;
 mod edit;
 mod etcd_users;
@@ -73,6 +74,7 @@ area! {
 #[derive(Default)]
 struct KeyCaches {
     clients: KeyClientCache,
+    deletions: deletions::DeletionTrackers,
     etcd_grants: EtcdGrantCache,
     indexes: IdleCache<IndexMaintainer>,
     own_renewals: own_renewals::OwnRenewals,
@@ -85,10 +87,12 @@ impl Keys {
         self.caches.indexes.remove(cluster);
         self.caches.etcd_grants.evict_cluster(cluster);
         self.caches.clients.evict_cluster(cluster);
+        self.caches.deletions.lock().remove(cluster);
     }
 
     pub(crate) async fn shutdown(&self) {
         self.caches.indexes.close();
+        self.caches.deletions.lock().clear();
         for etcd in self.opened.close() {
             if let Err(error) = etcd.stop().await {
                 tracing::warn!(%error, "could not remove a temporary etcd");

@@ -1,5 +1,6 @@
 //! Rules for changes of keys.
 
+pub mod deletions;
 mod provenance;
 pub(crate) mod share;
 

@@ -8,7 +8,7 @@ mod rows;
 mod walk;
 mod watch;
 
-pub(super) use watch::LastChange;
+pub(super) use watch::{LastChange, reports_progress_in_order};
 
 use super::edit::permitted_key;
 use super::edit::read::{KeyReadError, to_api_revision, to_etcd_revision};

@@ -15,6 +15,7 @@ use quorate_domain::etcd::restored_auth::{AuthHistory, SnapshotAuth};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::kubernetes::{DeletedScope, Scope};
 use quorate_domain::keys::{Key, KeyFile};
 use quorate_domain::operations::cleanup::Leftovers;
 use quorate_domain::operations::host_task::HostTask;
@@ -282,6 +283,10 @@ impl ClusterStore for ConsoleInventory {
     async fn known_keys(&self, cluster: &str) -> Result<KeyOutline, StoreError> {
         let record = self.0.store.cluster_by_name(cluster).await?;
         Ok(record.and_then(|record| self.0.clusters.known_keys(&record.id)).unwrap_or_default())
+    }
+
+    async fn last_deletion(&self, cluster: &ClusterId, scope: &Scope) -> Result<Option<DeletedScope>, CallError> {
+        self.0.keys.last_deletion(cluster, scope).await.map_err(CallError::from)
     }
 
     async fn baseline(&self, member: &ClusterMemberRecord, at: Moment) -> Result<Option<Baseline>, StoreError> {

@@ -24,6 +24,7 @@ mod keys_operations;
 mod keys_recent;
 mod keys_transactions;
 mod keys_undo;
+mod kubernetes_deletions;
 mod live;
 mod local_encryption;
 mod losses;

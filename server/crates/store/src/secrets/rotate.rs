@@ -13,7 +13,7 @@ use crate::clusters::{expected, known_good};
 use crate::database::cells::RowExt;
 use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
 use crate::database::tx::{Query, RowReader};
-use crate::keys::{files, undo};
+use crate::keys::{deletions, files, undo};
 use crate::operations::{followups, private_plans};
 use crate::secrets::encrypted_from_row;
 use crate::secrets::encryption::{Cipher, EncryptionContext};
@@ -147,11 +147,12 @@ macro_rules! table {
     };
 }
 
-const ENCRYPTED_TABLES: [EncryptedTable; 13] = [
+const ENCRYPTED_TABLES: [EncryptedTable; 14] = [
     table!("encrypted_expected_states", "cluster", |row| Ok((row.cell("cluster")?, expected::PURPOSE.into()))),
     table!("proven_files", "cluster", |row| Ok((row.cell("cluster")?, known_good::PURPOSE.into()))),
     table!("operation_plans", "operation", |row| Ok((row.cell("operation")?, private_plans::PURPOSE.into()))),
     table!("followups", "operation", |row| Ok((row.cell("operation")?, followups::PURPOSE.into()))),
+    table!("kubernetes_deletions", "cluster", |row| Ok((row.cell("cluster")?, deletions::PURPOSE.into()))),
     table!("secrets", "id, purpose", |row| Ok((row.cell("id")?, row.cell("purpose")?))),
     table!("sealed_settings", "name", |row| Ok((row.cell("name")?, settings::PURPOSE.into()))),
     table!("key_undo", "id", |row| Ok((row.cell("id")?, undo::PURPOSE.into()))),

@@ -70,7 +70,11 @@ impl Keys {
     }
 
     /// Returns the revision of the last compaction, or 0 if there was none.
-    pub(super) async fn read_compact_revision(&self, cluster: &ClusterId, key: &Key) -> Result<i64, CoreError> {
+    pub(in crate::keys) async fn read_compact_revision(
+        &self,
+        cluster: &ClusterId,
+        key: &Key,
+    ) -> Result<i64, CoreError> {
         let first = Range { revision: 1, keys_only: true, ..Range::single(key.0.clone()) };
         match self.read_range(cluster, &first).await {
             Ok(_) => return Ok(0),
@@ -144,7 +148,7 @@ impl Keys {
 
 /// Whether the member sends progress notifications only after all earlier events. An unknown version is treated as
 /// recent.
-async fn reports_progress_in_order(client: &MemberClient) -> bool {
+pub(in crate::keys) async fn reports_progress_in_order(client: &MemberClient) -> bool {
     let status = client.status(REQUEST_TIMEOUT).await.ok();
     let version = status.and_then(|reply| reply.status.version.parse::<Version>().ok());
     version.is_none_or(Version::sends_watch_progress_in_order)
