@@ -234,6 +234,7 @@ fn ordinary_routes() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(keys::search::get_key_usage))
         .routes(routes!(keys::space::get_cluster_space, keys::space::analyze_cluster_space))
         .routes(routes!(keys::space::get_snapshot_space, keys::space::analyze_snapshot_space))
+        .routes(routes!(keys::deletions::list_kubernetes_deletions))
         .routes(routes!(readiness::get_readiness))
         .routes(routes!(auto_reclaim::get_auto_reclaim, auto_reclaim::set_auto_reclaim))
         .routes(routes!(

@@ -2,6 +2,7 @@
 //!
 //! A key in a path or query always uses escaped notation (`\xNN` for non-text bytes). Values never appear in a URL.
 
+pub mod deletions;
 pub mod edits;
 pub mod files;
 pub mod leases;

@@ -6,6 +6,7 @@ mod backup_log;
 mod change;
 pub(super) mod check;
 mod client;
+mod deleted;
 mod download;
 mod host;
 mod inventory;
@@ -76,6 +77,8 @@ enum CtlCommand {
     },
     /// Show what fills a cluster's database, and what is growing
     Space(space::SpaceArgs),
+    /// List the deleted Kubernetes namespaces and CRDs that can be restored
+    Deleted { cluster: String },
     /// Print the members' logs, merged by time
     Logs(logs::LogsArgs),
     /// Download an archive with a cluster's status, logs, metrics and configuration
@@ -254,6 +257,7 @@ impl CtlCommand {
             Self::Findings { cluster } => return report::findings(client, format, cluster.as_deref()).await,
             Self::Top { cluster, once } => return top::run(client, format, &cluster, once).await,
             Self::Space(args) => return args.run(client, format).await,
+            Self::Deleted { cluster } => return deleted::run(client, format, &cluster).await,
             Self::Accept(accept) => return accept.run(client, format).await,
             Self::Queue(command) => return command.run(client, format).await,
             Self::AutoReclaim(args) => return args.run(client, format).await,

@@ -221,6 +221,7 @@ fn access_table() -> Vec<AccessRule> {
         row("analyze_cluster_space", "POST /clusters/c-none/space", Viewer),
         row("get_snapshot_space", "GET /snapshots/sn-none/space", Viewer),
         row("analyze_snapshot_space", "POST /snapshots/sn-none/space", Viewer),
+        row("list_kubernetes_deletions", "GET /clusters/c-none/kubernetes/deletions", Viewer),
         row("get_readiness", "GET /clusters/c-none/readiness", Viewer),
         row("get_auto_reclaim", "GET /clusters/c-none/auto-reclaim", Viewer),
         row("set_auto_reclaim", "PUT /clusters/c-none/auto-reclaim", Admin).with_body(json!({"enabled": true})),

@@ -3,6 +3,7 @@
 mod application;
 mod backup_log;
 mod check;
+mod deleted;
 mod faults;
 mod losses;
 mod rollback;

@@ -64,7 +64,10 @@ pub(super) struct ChangeArgs {
 
 fn parse_assignment(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("use NAME=VALUE")?;
-    Ok((name.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| json!(value))))
+    // A cluster or a Kubernetes namespace can have a name such as `2024` or `true`.
+    let is_name = matches!(name, "cluster" | "namespace");
+    let parsed = serde_json::from_str::<Value>(value).ok().filter(|parsed| !is_name || parsed.is_string());
+    Ok((name.to_owned(), parsed.unwrap_or_else(|| json!(value))))
 }
 
 impl ChangeArgs {
