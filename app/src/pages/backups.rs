@@ -9,6 +9,7 @@ mod console_backups;
 mod continuous;
 pub(crate) mod cron;
 mod default_vault;
+mod deletions;
 mod drill_host;
 mod drills;
 mod list;

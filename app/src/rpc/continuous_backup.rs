@@ -41,6 +41,11 @@ calls! {
         reveal: bool,
     ) -> continuous::RecordedChange;
 
+    /// Returns no prefix for a cluster without Kubernetes, or whose keys have never been read.
+    viewer fn kubernetes_prefixes(cluster: ClusterId) -> Vec<keys::Key>;
+
+    viewer fn kubernetes_deletions(cluster: ClusterId) -> Vec<keys::kubernetes::DeletedScope>;
+
     viewer fn unattached_logs() -> Vec<continuous::UnattachedLog>;
 
     admin fn delete_unattached_log(vault: VaultId, log: TimelineId) -> ();

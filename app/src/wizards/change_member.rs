@@ -9,6 +9,7 @@ use crate::pages::{not_found_error, path_id, path_param};
 use crate::wizards::{plan_signal, request_plan, review_page, update_plan};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
+use quorate_domain::keys::kubernetes::ScopeKind;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, Verdict};
@@ -34,6 +35,8 @@ pub(crate) fn ChangeMember() -> AnyView {
     if let Some(params) = params.filter(|params| params["cluster"] == request.params["cluster"]) {
         request.params = params;
     }
+    let restores_objects = ScopeKind::ALL.iter().any(|scope| request.params[scope.parameter()].is_string());
+    let labels = if restores_objects { ("Restore Kubernetes objects", "Restore") } else { (kind.label(), label) };
     let options = match kind {
         OperationKind::RenewCertificates => Some(certificate_form(task, request.clone(), plan)),
         OperationKind::UpgradeCluster => id.get_untracked().parse().ok().map(|id| upgrade_form_link(&id)),
@@ -44,7 +47,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     let navigator = Navigator::get();
     let section = if kind == OperationKind::FinishRemoval { "hosts" } else { "clusters" };
     let back = Callback::new(move |()| navigator.go(format!("/{section}/{}", id.get_untracked())));
-    review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back, options)
+    review_page(labels, (task, plan), "Checking the cluster and its hosts…", back, options)
 }
 
 /// The download source may lack the proposed release.

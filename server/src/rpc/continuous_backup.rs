@@ -67,6 +67,17 @@ impl Calls for RequestContext {
         Ok(self.console.keys.recorded_change(&permit, &range, &key, reveal).await?)
     }
 
+    async fn kubernetes_prefixes(&self, cluster: ClusterId) -> Result<Vec<keys::Key>, Problem> {
+        let permit = self.authorize_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
+        // The Backups page must open during an outage.
+        Ok(self.console.keys.kubernetes_prefixes(&permit).await.unwrap_or_default())
+    }
+
+    async fn kubernetes_deletions(&self, cluster: ClusterId) -> Result<Vec<keys::kubernetes::DeletedScope>, Problem> {
+        let permit = self.authorize_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
+        Ok(self.console.keys.kubernetes_deletions(&permit).await?)
+    }
+
     async fn unattached_logs(&self) -> Result<Vec<continuous::UnattachedLog>, Problem> {
         let permit = self.authorize::<act::ViewSnapshots>().await?;
         Ok(self.console.backups.unattached_logs(&permit).await?)

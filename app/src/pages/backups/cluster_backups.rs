@@ -5,7 +5,7 @@
 use super::default_vault::ClusterDefault;
 use super::list::SnapshotList;
 use super::upload::{UploadTarget, upload_dialog};
-use super::{continuous, drills, schedules, status_list, take, vaults};
+use super::{continuous, deletions, drills, schedules, status_list, take, vaults};
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::denied;
@@ -21,6 +21,7 @@ use crate::{format, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState};
+use quorate_domain::keys::Key;
 use quorate_domain::live::LiveMessage;
 use quorate_domain::{Action, ClusterId};
 
@@ -29,6 +30,7 @@ pub(crate) fn cluster_backups_view(
     cluster: &ClusterId,
     page: BackupPage,
     recording: ContinuousBackupPage,
+    kubernetes_prefixes: Vec<Key>,
     drill_list: Vec<Drill>,
 ) -> AnyView {
     let live = LiveStore::get();
@@ -51,6 +53,7 @@ pub(crate) fn cluster_backups_view(
     };
     view! {
         {status_panel(cluster, list, take)}
+        {deletions::panel(cluster, kubernetes_prefixes)}
         {continuous::panels(cluster, recording, vaults, list)}
         {schedules::panel(cluster, schedules, vaults, reload_health)}
         <section class="panel" aria-label="Snapshots">

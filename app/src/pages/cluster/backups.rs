@@ -14,9 +14,10 @@ pub(crate) fn Backups() -> AnyView {
         let page = rpc::clusters::cluster(id.clone()).await?;
         let backups = rpc::snapshots::backups(id.clone()).await?;
         let recording = rpc::continuous_backup::recording(id.clone(), None).await?;
-        Ok((page, backups, recording, rpc::opened_snapshots::drills(Some(id)).await?))
+        let kubernetes = rpc::continuous_backup::kubernetes_prefixes(id.clone()).await?;
+        Ok((page, backups, recording, kubernetes, rpc::opened_snapshots::drills(Some(id)).await?))
     });
-    load(data, |(page, backups, recording, drills)| {
-        cluster_tab(page, |id, _| cluster_backups_view(&id, backups, recording, drills))
+    load(data, |(page, backups, recording, kubernetes, drills)| {
+        cluster_tab(page, |id, _| cluster_backups_view(&id, backups, recording, kubernetes, drills))
     })
 }

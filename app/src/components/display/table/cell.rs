@@ -5,6 +5,7 @@ use crate::components::display::bar::stacked_bar;
 use crate::components::display::copy::copyable_id;
 use crate::components::display::icon::Icon;
 use crate::components::display::time;
+use crate::components::forms::{ButtonVariant, link_button};
 use crate::data::BoxedView;
 use crate::sorting::natural_cmp;
 use leptos::prelude::*;
@@ -90,6 +91,12 @@ pub(crate) enum Cell {
     /// The name of the leader, with its icon.
     Leader(String),
     Actions(Vec<RowAction>),
+    /// An action that opens another page.
+    LinkButton {
+        variant: ButtonVariant,
+        href: String,
+        label: &'static str,
+    },
 }
 
 impl Cell {
@@ -116,7 +123,7 @@ impl Cell {
     /// The text that the table's filter matches.
     pub(crate) fn search_text(&self) -> String {
         match self {
-            Self::Empty | Self::Actions(_) => String::new(),
+            Self::Empty | Self::Actions(_) | Self::LinkButton { .. } => String::new(),
             Self::Text(t) | Self::Muted(t) | Self::Mono(t) | Self::Id(t) => t.clone(),
             Self::Leader(t) => format!("{t} leader"),
             Self::Link { text, .. }
@@ -190,6 +197,7 @@ impl Cell {
             Self::Bar { segments, max, text, .. } => {
                 view! { <span class="cell-bar">{stacked_bar(&segments, max)}<span>{text}</span></span> }.boxed()
             }
+            Self::LinkButton { variant, href, label } => link_button(variant, href, label),
             Self::Actions(actions) => actions
                 .into_iter()
                 .filter_map(|action| handler.clone().map(|handler| action_button(action, handler)))
