@@ -59,6 +59,18 @@ export async function startEtcd({ size = 1, flags = [], below = tmpdir() } = {})
   };
 }
 
+/**
+ * Calls a method of etcd's KV service through its JSON gateway.
+ * @param {string} endpoint
+ * @param {string} method
+ * @param {object} request
+ */
+export async function callKv(endpoint, method, request) {
+  const response = await fetch(`${endpoint}/v3/kv/${method}`, { method: "POST", body: JSON.stringify(request) });
+  if (!response.ok) throw new Error(`etcd ${method} failed: ${response.status} ${await response.text()}`);
+  return response.json();
+}
+
 /** Returns a function that runs a program of server/crates/bench-tools and parses its JSON. `profile` is `dev` or `release`. */
 export function benchTools(profile) {
   const folder = `${TARGET}/${profile === "dev" ? "debug" : profile}`;

@@ -105,8 +105,8 @@ install_clients() {
 
 install_kube_apiserver() {
   lab_layer kubernetes
-  local programs=("$LAB_DIR"/cache/kubernetes-*/kube-apiserver)
-  install -D "${programs[-1]}" "$GO_TOOLS/kube-apiserver"
+  local releases=("$LAB_DIR"/cache/kubernetes-*)
+  install -D -t "$GO_TOOLS" "${releases[-1]}"/kube-{apiserver,controller-manager}
 }
 
 # PATH is passed on because sudo resets it, and the layer of Kubernetes prefers micromamba.
@@ -127,7 +127,7 @@ for tool in "$@"; do
     ruff) install_python_tool ruff 0.17.8 ;;
     python-client) install_python_tool openapi-python-client 0.29.1 ;;
     patroni) install_patroni ;;
-    kube-apiserver) have kube-apiserver || install_kube_apiserver ;;
+    kube-apiserver) have kube-apiserver && have kube-controller-manager || install_kube_apiserver ;;
     clients) install_clients ;;
     static-pods) lab_layer kubernetes ;;
     containers) lab_layer docker; lab_layer podman ;;
