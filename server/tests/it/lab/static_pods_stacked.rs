@@ -8,6 +8,23 @@ use std::time::Duration;
 
 const ETCD_PID_SCRIPT: &str = "pgrep -x etcd || true";
 const AWAIT_API_SERVER_SCRIPT: &str = "await 'kubectl get --raw /readyz'";
+const CREATE_SHOP_SCRIPT: &str = r#"kubectl create namespace shop
+await 'kubectl -n shop get serviceaccount/default configmap/kube-root-ca.crt'
+kubectl -n shop create secret generic database --from-literal=password=original
+kubectl -n shop create deployment web --image=example.com/web:1
+kubectl -n shop expose deployment web --type=NodePort --port=80
+kubectl create -f - <<END
+{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "shop"}, "spec": {"hostPath": {"path": "/srv/shop"},
+  "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Retain"}}
+{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"},
+  "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}
+END"#;
+/// Waits for the controllers, and prints the objects without the fields that change when they are written back.
+const PRINT_SHOP_SCRIPT: &str = r#"await 'kubectl -n shop get pvc data | grep Bound && kubectl get pv shop | grep Bound'
+await 'kubectl -n shop get pods --output=name | grep web'
+cluster_wide=$(kubectl get namespace/shop pv/shop --output=json)
+namespaced=$(kubectl -n shop get serviceaccounts,configmaps,secrets,deployments,replicasets,services,pvc --output=json)
+printf %s "$cluster_wide$namespaced" | jq --sort-keys '.items[] | del(.status, .metadata.resourceVersion)'"#;
 
 impl ContainerCluster {
     pub(super) async fn adopt_stacked_kubeadm() -> Self {
@@ -29,6 +46,20 @@ impl ContainerCluster {
         let status = self.exec_with_helpers(0, "etcdctl endpoint status --write-out=json").await;
         let status: Value = serde_json::from_str(&status).expect("JSON");
         status[0]["Status"]["header"]["revision"].as_u64().expect("revision")
+    }
+
+    async fn restore_deleted_namespace(&self) {
+        self.exec_with_helpers(0, CREATE_SHOP_SCRIPT).await;
+        let before = self.exec_with_helpers(0, PRINT_SHOP_SCRIPT).await;
+        assert_eq!(before.matches("\n  \"kind\": ").count(), 9, "{before}");
+        let delete_script = "kubectl delete namespace shop --wait=false
+            await 'kubectl get namespace shop 2>&1 | grep NotFound'";
+        self.exec_with_helpers(0, delete_script).await;
+
+        self.run("undo_changes", json!({"cluster": self.cluster.id, "namespace": "shop"})).await;
+        for after in self.exec_on_members(PRINT_SHOP_SCRIPT).await {
+            assert_eq!(after, before);
+        }
     }
 
     async fn restore_config_map(&self) {
@@ -60,6 +91,7 @@ impl ContainerCluster {
 async fn soak_kubernetes_works_after_a_restore_a_recovery_and_a_rejoin() {
     let mut test = ContainerCluster::adopt_stacked_kubeadm().await;
     assert!(test.cluster.assert_activity_is_harmless().await["clients"].to_string().contains("kube-apiserver"));
+    run_stage("deleted namespace", test.restore_deleted_namespace()).await;
     run_stage("restore", test.restore_config_map()).await;
     let params = test.lose_quorum().await;
     run_stage("quorum recovery", test.recover(params)).await;
