@@ -136,6 +136,12 @@ impl Object {
         }
     }
 
+    /// Whether `live` has to be deleted before this object is written. The garbage collector removes the dependents of
+    /// another object with this name only if it sees that object go.
+    pub fn displaces(&self, live: &Self) -> bool {
+        !(self.is_version_of(live) || self.is_passive() || self.is_claim() || self.is_volume())
+    }
+
     /// Whether nothing but the status differs. Kubernetes counts the changes of a spec, for the kinds that have one.
     pub fn has_spec_of(&self, other: &Self) -> bool {
         self.record.value == other.record.value

@@ -138,11 +138,12 @@ impl BulkRun<'_> {
             writes.retain(|(object, outcome)| outcome.is_write() && is_selected(object, outcome));
             (self.tally.total, self.tally.skipped) = (self.tally.applied + writes.len() as u64, 0);
 
-            // The garbage collector removes the dependents of a replaced object only if it sees that object go.
-            let replaced = writes.iter().filter(|(object, outcome)| {
-                *outcome == Outcome::Replace && !object.is_passive() && *object.key() != scope.key()
-            });
-            let replaced = Vec::from_iter(replaced.filter_map(|(object, _)| live.objects.remove(object.key())));
+            let mut replaced = Vec::new();
+            for (object, _) in writes.iter().filter(|(object, _)| *object.key() != scope.key()) {
+                if live.objects.get(object.key()).is_some_and(|live| object.displaces(live)) {
+                    replaced.extend(live.objects.remove(object.key()));
+                }
+            }
             let written = self.tally.applied;
             self.delete_objects(replaced.into_iter().map(|object| object.record).collect()).await?;
             self.tally.applied = written;
