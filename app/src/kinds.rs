@@ -2,6 +2,7 @@
 
 use crate::routes;
 use quorate_domain::keys::Key;
+use quorate_domain::keys::kubernetes::ScopeKind;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{ClusterId, MemberId};
 
@@ -115,6 +116,11 @@ pub(crate) fn kind_for_wizard_path(path: &str) -> Option<OperationKind> {
 /// Returns the path of the page that reviews the plan of `kind` with these parameters.
 pub(crate) fn review_path(id: &ClusterId, kind: OperationKind, params: &serde_json::Value) -> String {
     format!("/clusters/{id}/change/{}/all?params={}", kind.name(), routes::escape(&params.to_string()))
+}
+
+/// Whether the parameters of an undo name a Kubernetes namespace or CRD.
+pub(crate) fn restores_objects(params: &serde_json::Value) -> bool {
+    ScopeKind::ALL.iter().any(|scope| params[scope.parameter()].is_string())
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use crate::pages::{not_found_error, path_id, path_param};
 use crate::wizards::{plan_signal, request_plan, review_page, update_plan};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
-use quorate_domain::keys::kubernetes::ScopeKind;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::host_maintenance::RebootRisk;
 use quorate_domain::operations::plan::{PlanRequest, PlanView, Verdict};
@@ -35,7 +34,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     if let Some(params) = params.filter(|params| params["cluster"] == request.params["cluster"]) {
         request.params = params;
     }
-    let restores_objects = ScopeKind::ALL.iter().any(|scope| request.params[scope.parameter()].is_string());
+    let restores_objects = crate::kinds::restores_objects(&request.params);
     let labels = if restores_objects { ("Restore Kubernetes objects", "Restore") } else { (kind.label(), label) };
     let options = match kind {
         OperationKind::RenewCertificates => Some(certificate_form(task, request.clone(), plan)),

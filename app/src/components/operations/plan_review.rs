@@ -220,7 +220,8 @@ fn text_item(text: &str) -> AnyView {
 }
 
 fn warning_item(text: &str) -> AnyView {
-    view! { <li class="check">{badge(Tone::Risk, String::new())}<div>{message(text)}</div></li> }.boxed()
+    view! { <li class="check">{badge(Tone::Risk, String::new())}<div class="check-warning">{message(text)}</div></li> }
+        .boxed()
 }
 
 /// Opens the snapshot of a restore before the outage. A new tab keeps the review open.

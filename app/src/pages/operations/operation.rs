@@ -258,10 +258,15 @@ fn outcome_note(run: RwSignal<LiveOperation>, has_old_quorum: Memo<bool>, has_si
             }.boxed()),
             OperationState::Done if is_key_operation => {
                 let link = cluster.map(|id| link_button(ButtonVariant::Primary, routes::cluster_keys(&id), "View keys"));
+                let text = match run.with_untracked(|r| crate::kinds::restores_objects(&r.detail.plan.params)) {
+                    true => "The objects are back. The last step's output names any that a controller deleted or \
+                                recreated afterwards.",
+                    false => "The last line of each step's output shows the number of keys. The previous values are \
+                             kept in the cluster's saved files for 7 days.",
+                };
                 Some(view! {
                     <Note tone=Tone::Ok title="Done">
-                        <p>"The last line of each step's output shows the number of keys. The previous values \
-                         are kept in the cluster's saved files for 7 days."</p>
+                        <p>{text}</p>
                         {link}
                     </Note>
                 }.boxed())
