@@ -280,11 +280,11 @@ mod tests {
         assert!(!is_unredacted("set_authentication", json!({"cluster": cluster(1), "prefix": "/pay/"})));
         assert!(is_unredacted("defragment", json!({"cluster": cluster(1)})));
 
-        // Only the host lock loses text among the kinds that an operator can start.
+        // Only these lose text among the guarded kinds.
         let rights = operator_of("/app/", None);
         let guarded = Kind::ALL.iter().filter(|kind| kind.properties().class == OperationClass::Guarded);
         let hidden = guarded.filter(|kind| Redaction::new(&rights, kind.name(), Some(&cluster(1))).hides_text());
-        assert_eq!(Vec::from_iter(hidden.copied()), [Kind::MaintainHost]);
+        assert_eq!(Vec::from_iter(hidden.copied()), [Kind::MaintainHost, Kind::UndoChanges]);
     }
 
     #[test]

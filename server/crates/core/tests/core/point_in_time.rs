@@ -5,6 +5,7 @@ mod encryption;
 mod interruptions;
 mod key_history;
 mod kubernetes_marks;
+mod kubernetes_objects;
 mod large_revisions;
 mod leases;
 mod limits;

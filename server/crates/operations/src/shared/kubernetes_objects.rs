@@ -9,6 +9,8 @@ use quorate_domain::keys::kubernetes::Scope;
 use quorate_keys::kubernetes::restore::read::{ReadError, State};
 use quorate_keys::kubernetes::restore::{Comparison, Object, Outcome, Rules};
 
+pub(crate) const ETCD_HISTORY: &str = "etcd's own history";
+
 impl From<ReadError> for CallError {
     fn from(error: ReadError) -> Self {
         match error {
@@ -54,7 +56,7 @@ impl Planner {
         let history = match from.filter(|_| selection.earlier.is_none()) {
             Some(from) => match State::read(&client, scope, from - 1, None).await {
                 Err(ReadError::Etcd(error)) if error.is_compacted() => None,
-                state => Some((state?, "etcd's own history".to_owned())),
+                state => Some((state?, ETCD_HISTORY.to_owned())),
             },
             None => None,
         };

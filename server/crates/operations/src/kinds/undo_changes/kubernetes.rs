@@ -6,7 +6,8 @@ use crate::plan::effect::{ClusterTarget, KeysCall, ObjectSelection};
 use crate::plan::{Plan, Warning};
 use crate::planner::Planner;
 use crate::shared::bulk::{self, MAX_SAMPLE_KEYS, PROBE_TIMEOUT};
-use crate::shared::kubernetes_objects::FoundObjects;
+use crate::shared::kubernetes_objects::{ETCD_HISTORY, FoundObjects};
+use quorate_domain::Timestamp;
 use quorate_domain::backups::continuous::{EarlierState, UndoChangesParams};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
@@ -26,6 +27,7 @@ const WATCH_SECONDS: u32 = 15;
 struct Preview {
     selection: ObjectSelection,
     found: FoundObjects,
+    began_at: Option<Timestamp>,
     retired_encryption: Vec<String>,
 }
 
@@ -123,14 +125,10 @@ async fn preview(
     scope: &Scope,
 ) -> Result<Preview, CallError> {
     let (id, target) = (&record.id, ClusterTarget::from(record));
-    let (from, is_exact) = match params.from_revision {
-        Some(from) => (Some(from), true),
-        None => planner
-            .clusters
-            .last_deletion(id, scope)
-            .await?
-            .map_or((None, false), |last| (Some(last.from_revision), last.exact)),
-    };
+    let last = planner.clusters.last_deletion(id, scope).await?;
+    let from = params.from_revision.or(last.as_ref().map(|last| last.from_revision));
+    let began_at = last.filter(|last| last.exact && Some(last.from_revision) == from).map(|last| last.at);
+    let is_exact = params.from_revision.is_some() || began_at.is_some();
     let next = planner.revision(&target).await? + 1;
     if let Some(from) = from.filter(|from| from.0 > next) {
         return Err(format!("{} has not reached revision {from}", record.name).into());
@@ -154,7 +152,7 @@ async fn preview(
                 let writes = found.outcomes(scope).into_iter().filter(|(_, outcome)| outcome.is_write());
                 let writes: Vec<&Object> = writes.map(|(object, _)| object).collect();
                 let retired_encryption = found.earlier.retired_encryption(&client, scope, &writes).await?;
-                return Ok(Preview { selection, found, retired_encryption });
+                return Ok(Preview { selection, found, began_at, retired_encryption });
             }
             Err(error) => problems += &format!("\n{error}"),
         }
@@ -264,9 +262,12 @@ fn rollback_harm(kind: ScopeKind, outcomes: &[(&Object, Outcome)], has_claims: b
 fn describe_source(plan: &mut Plan, preview: &Preview, is_named: bool) {
     let (source, revision) = (&preview.found.source, preview.found.earlier.revision);
     if preview.selection.earlier.is_none() {
-        let text =
-            format!("Source: {source}. The values are those of revision {revision}, just before the deletion began.");
-        plan.notes.push(text);
+        let moment = preview.began_at.map(|at| format!(", just before the deletion began at {}", at.to_utc_text()));
+        let moment = moment.unwrap_or_default();
+        plan.notes.push(format!("Source: {source}. The values are those of revision {revision}{moment}."));
+        if source == ETCD_HISTORY {
+            plan.notes.push("Kubernetes compacts that history within minutes, so start the restore soon.".into());
+        }
     } else {
         plan.notes.push(format!("Source: {source}."));
         let message = format!(

@@ -1,4 +1,4 @@
-//! Reports the progress of a bulk key step. The output contains only counts, never keys or values.
+//! Reports the progress of a bulk key step. These lines contain only counts, never keys or values.
 
 use super::BulkRun;
 use crate::engine::executor::REPORT_INTERVAL;

@@ -1,0 +1,94 @@
+//! The restore of a namespace by name. The tests do the controllers' work; the browser's soak tests have real ones.
+
+use super::apply_txn;
+use crate::keys_operations::{run_to_completion, start, wait_until_inactive};
+use crate::support::{Fixture, assert_field_error};
+use quorate_core::{Actor, act};
+use quorate_domain::Problem;
+use quorate_domain::operations::OperationState;
+use quorate_domain::operations::plan::{PlanView, Verdict};
+use quorate_etcd::etcd_client::TxnOp;
+use quorate_testkit::until::until;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const NAMESPACE: &str = "/k8s/namespaces/shop";
+const SETTINGS: &str = "/k8s/configmaps/shop/settings";
+const SECRET: &str = "/k8s/secrets/shop/db";
+const ELSEWHERE: &str = "/k8s/configmaps/shop2/settings";
+
+fn object(uid: &str, mark: Option<&str>) -> String {
+    json!({"apiVersion": "v1", "metadata": {"uid": uid, "deletionTimestamp": mark}}).to_string()
+}
+
+async fn remove(fixture: &Fixture, key: &str) {
+    apply_txn(&fixture.etcd.client(0), vec![TxnOp::delete(key, None)]).await;
+}
+
+async fn deleted_shop() -> Fixture {
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    for key in ["/k8s/namespaces/kube-system", NAMESPACE, SETTINGS, ELSEWHERE] {
+        fixture.put(key, &object(key, None)).await;
+    }
+    fixture.put(SECRET, "k8s:enc:aescbc:v1:one:a").await;
+
+    fixture.put(NAMESPACE, &object(NAMESPACE, Some("2026-01-01T00:00:00Z"))).await;
+    for key in [SETTINGS, ELSEWHERE, SECRET, NAMESPACE] {
+        remove(&fixture, key).await;
+    }
+    fixture
+}
+
+async fn plan(fixture: &Fixture, mut params: Value) -> Result<PlanView, Problem> {
+    params["cluster"] = json!(fixture.id);
+    fixture.plan(&Actor::cli(), "undo_changes", params).await
+}
+
+#[tokio::test]
+async fn namespace_returns_by_its_name_alone_and_a_retired_encryption_key_fails_a_check() {
+    let fixture = deleted_shop().await;
+    for (params, field, message) in [
+        (json!({}), "from_revision", "or set `namespace`"),
+        (json!({"namespace": "shop/a"}), "namespace", "such as shop"),
+        (json!({"crd": "widgets"}), "crd", "full name"),
+        (json!({"namespace": "shop", "to_revision": "9"}), "to_revision", "Omit"),
+    ] {
+        assert_field_error(&plan(&fixture, params).await.unwrap_err(), field, message);
+    }
+    assert!(!plan(&fixture, json!({"namespace": "shoe"})).await.unwrap().can_start());
+
+    let rotated = "/k8s/secrets/kube-system/token";
+    fixture.put(rotated, "k8s:enc:aescbc:v1:two:b").await;
+    let mut checks = plan(&fixture, json!({"namespace": "shop"})).await.unwrap().checks;
+    checks.retain(|check| check.verdict == Verdict::Fail);
+    assert_eq!(Vec::from_iter(checks.iter().map(|check| check.name.as_str())), ["encryption_key"]);
+    remove(&fixture, rotated).await;
+
+    let reviewed = plan(&fixture, json!({"namespace": "shop"})).await.unwrap();
+    assert!(reviewed.notes[0].contains("began at 2026-01-01 00:00:00 UTC"), "{:?}", reviewed.notes);
+    run_to_completion(&fixture, &reviewed).await;
+    for key in [NAMESPACE, SETTINGS] {
+        assert_eq!(fixture.value(key).await, Some(object(key, None)));
+    }
+    assert!(fixture.value(SECRET).await.is_some() && fixture.value(ELSEWHERE).await.is_none());
+}
+
+#[tokio::test]
+async fn soak_restore_pauses_and_names_an_object_that_is_deleted_again_each_time() {
+    let fixture = deleted_shop().await;
+    let id = start(&fixture, &plan(&fixture, json!({"namespace": "shop"})).await.unwrap()).await;
+    for _ in 0..3 {
+        until(Duration::from_mins(1), "the object is written", async || fixture.value(SETTINGS).await.is_some()).await;
+        remove(&fixture, SETTINGS).await;
+    }
+
+    let summary = wait_until_inactive(&fixture, &id).await.summary;
+    assert_eq!(summary.state, OperationState::Stuck);
+    assert!(summary.reason.contains("1 object did not stay") && !summary.reason.contains("settings"), "{summary:?}");
+    let permit = fixture.global_permit::<act::ViewOperations>().await;
+    until(Duration::from_mins(1), "the output names the object", async || {
+        let lines = fixture.console.operations.output(&permit, &id, 0).await.unwrap();
+        lines.iter().any(|line| line.text == "configmaps/settings: deleted again by Kubernetes")
+    })
+    .await;
+}
