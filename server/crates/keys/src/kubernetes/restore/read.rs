@@ -94,8 +94,7 @@ impl State {
         state.read_folders(client, scope, folders).await?;
         state.objects.retain(|key, _| scope.contains(key.as_bytes()) || *key == scope.key());
 
-        let claims = state.objects.values().chain(like.into_iter().flat_map(Objects::values));
-        let volumes = claims.filter_map(|claim| claim.volume(scope)).collect();
+        let volumes = state.objects.values().filter_map(|claim| claim.volume(scope)).collect();
         state.read_keys(client, scope, volumes).await?;
         Ok(state)
     }
@@ -108,7 +107,10 @@ impl State {
         earlier: &Objects,
     ) -> Result<(), ReadError> {
         let around = earlier.keys().flat_map(|key| Scope::around(&scope.prefix, key.as_bytes()));
-        let volumes = earlier.values().filter_map(|claim| claim.volume(scope));
+        let volumes = earlier.values().filter_map(|object| match object.is_volume() {
+            true => Some(object.key().clone()),
+            false => object.volume(scope),
+        });
         self.read_keys(client, scope, around.map(|other| other.key()).chain(volumes).collect()).await?;
 
         let is_missing =
