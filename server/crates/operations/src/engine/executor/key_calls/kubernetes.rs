@@ -256,17 +256,23 @@ impl BulkRun<'_> {
             is_ours && saved.get(key).is_none_or(|saved| saved.record.value != object.record.value)
         });
 
+        // Controllers would recreate the default objects as long as the Namespace exists.
         let own_key = scope.key();
-        let created = wanted.keys().filter(|key| !saved.contains_key(*key) && **key != own_key);
-        self.delete_objects(created.map(|key| live[key].record.clone()).collect()).await?;
+        let is_permanent = |object: &Object| object.is_default() || *object.key() == own_key;
+        let created = wanted.values().filter(|object| !saved.contains_key(object.key()) && !is_permanent(object));
+        self.delete_objects(created.map(|object| live[object.key()].record.clone()).collect()).await?;
         self.put_objects(scope, &Vec::from_iter(wanted.keys().filter_map(|key| saved.get(key))), &live).await?;
 
-        if wanted.contains_key(&own_key) && !saved.contains_key(&own_key) {
+        if !saved.contains_key(&own_key) && (wanted.contains_key(&own_key) || !live.contains_key(&own_key)) {
             let mut rest = self.read_objects(scope, None).await?.objects;
             // The garbage collector ends the Pods.
-            rest.retain(|_, object| !object.is_transient());
-            if rest.values().all(|object| object.is_default() || *object.key() == own_key) {
-                self.delete_objects(rest.into_values().map(|object| object.record).collect()).await?;
+            if rest.values().all(|object| is_permanent(object) || object.is_transient()) {
+                self.delete_objects(Vec::from_iter(rest.remove(&own_key).map(|own| own.record))).await?;
+                // The controllers have to see that deletion first.
+                sleep(QUIET_TIME).await;
+                let rest = self.read_objects(scope, None).await?.objects;
+                let defaults = rest.values().filter(|object| object.is_default() && !rest.contains_key(&own_key));
+                self.delete_objects(defaults.map(|object| object.record.clone()).collect()).await?;
             } else {
                 let kind = scope.kind.label();
                 self.executor.print(self.location, format!("the {kind} stays, because it has new or changed objects"));
