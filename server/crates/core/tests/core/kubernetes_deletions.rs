@@ -6,6 +6,7 @@ use quorate_domain::Role;
 use quorate_domain::auth::key_rules::KeyRule;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{DeletedScope, Scope, ScopeKind};
+use quorate_domain::operations::plan::Verdict;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
 use serde_json::json;
 
@@ -147,5 +148,23 @@ async fn restore_that_reuses_revisions_discards_the_deletions() {
     assert_eq!(last(&fixture, &shop).await, None);
     mark(&fixture.etcd, &shop).await;
     assert_eq!(listed(&fixture).await, ["namespace shop at 7, terminating"]);
+    fixture.console.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encrypted_namespace_is_restored_from_the_history_without_a_backup() {
+    let fixture = adopt(kubernetes(&[]).await).await;
+    let shop = namespace("shop");
+    fixture.put("/k8s/namespaces/shop", "k8s:enc:aescbc:v1:one:active").await;
+    fixture.put("/k8s/secrets/shop/a", "k8s:enc:aescbc:v1:one:password").await;
+    fixture.put("/k8s/namespaces/shop", "k8s:enc:aescbc:v1:one:terminating").await;
+    remove(&fixture.etcd, &shop).await;
+    assert_eq!(listed(&fixture).await, ["namespace shop from 5"]);
+
+    let params = json!({"cluster": fixture.id, "namespace": "shop"});
+    let plan = fixture.plan(&Actor::cli(), "undo_changes", params).await.unwrap();
+    let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
+    assert_eq!(Vec::from_iter(failed.map(|check| check.name.as_str())), ["earlier_backup"]);
+    assert!(plan.notes.iter().any(|note| note == "Source: etcd's own history, at revision 4."), "{:?}", plan.notes);
     fixture.console.stop().await;
 }

@@ -28,6 +28,8 @@ struct Preview {
     selection: ObjectSelection,
     found: FoundObjects,
     began_at: Option<Timestamp>,
+    /// Whether the objects are those of the revision just before the deletion began.
+    is_exact: bool,
     retired_encryption: Vec<String>,
 }
 
@@ -138,7 +140,8 @@ async fn preview(
         Some(snapshot) => vec![Some(EarlierState::Snapshot(snapshot.clone()))],
         None => {
             let backups = planner.snapshots.earlier_backups(id, from.unwrap_or(JsonU64(next)).0).await?;
-            is_exact.then_some(None).into_iter().chain(backups.into_iter().map(Some)).collect()
+            // Even if the deletion began later than `from`, no backup from before `from` has newer objects.
+            from.map(|_| None).into_iter().chain(backups.into_iter().map(Some)).collect()
         }
     };
 
@@ -152,7 +155,8 @@ async fn preview(
                 let writes = found.outcomes(scope).into_iter().filter(|(_, outcome)| outcome.is_write());
                 let writes: Vec<&Object> = writes.map(|(object, _)| object).collect();
                 let retired_encryption = found.earlier.retired_encryption(&client, scope, &writes).await?;
-                return Ok(Preview { selection, found, began_at, retired_encryption });
+                let is_exact = is_exact && selection.earlier.is_none();
+                return Ok(Preview { selection, found, began_at, is_exact, retired_encryption });
             }
             Err(error) => problems += &format!("\n{error}"),
         }
@@ -261,7 +265,7 @@ fn rollback_harm(kind: ScopeKind, outcomes: &[(&Object, Outcome)], has_claims: b
 
 fn describe_source(plan: &mut Plan, preview: &Preview, is_named: bool) {
     let (source, revision) = (&preview.found.source, preview.found.earlier.revision);
-    if preview.selection.earlier.is_none() {
+    if preview.is_exact {
         let moment = preview.began_at.map(|at| format!(", just before the deletion began at {}", at.to_utc_text()));
         let moment = moment.unwrap_or_default();
         plan.notes.push(format!("Source: {source}. The values are those of revision {revision}{moment}."));
@@ -269,12 +273,16 @@ fn describe_source(plan: &mut Plan, preview: &Preview, is_named: bool) {
             plan.notes.push("Kubernetes compacts that history within minutes, so start the restore soon.".into());
         }
     } else {
+        let source = match preview.selection.earlier {
+            Some(_) => source.clone(),
+            None => format!("{source}, at revision {revision}"),
+        };
         plan.notes.push(format!("Source: {source}."));
         let message = format!(
             "The objects return as they were in {source}, without their later changes. Objects that were deleted on \
              purpose since then also return"
         );
-        let advice = "Check the objects to recreate. No source has the moment of the deletion";
+        let advice = "Check the objects to recreate. No source is known to have the moment of the deletion";
         plan.checks.push(match is_named {
             true => Check::new(EARLIER_BACKUP.check, "", Verdict::Warn, message, advice),
             false => EARLIER_BACKUP.failure("", message, advice),
