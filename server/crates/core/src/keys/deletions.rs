@@ -16,7 +16,7 @@ use quorate_domain::clusters::applications::outline::KeyOutline;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{DeletedScope, Scope, ScopeKind};
 use quorate_domain::{Action, ClusterId, Problem, ProblemKind};
-use quorate_rules::keys::deletions::{FolderRecord, readable_revisions, restorable};
+use quorate_rules::keys::deletions::{FolderRecord, restorable};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl Keys {
 
         let compacted = self.read_compact_revision(cluster, &folder).await?.unsigned_abs();
         let catalog = self.backups.catalog(cluster).await?;
-        let mut deletions = restorable(&records, &readable_revisions(compacted, &catalog));
+        let mut deletions = restorable(&records, &catalog.readable_revisions(compacted));
         deletions.retain(|deleted| rights.allows_key(Action::ViewKeys, cluster, &deleted.scope.key().0));
         Ok(deletions)
     }

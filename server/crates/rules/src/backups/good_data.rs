@@ -13,6 +13,7 @@ use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin};
 use quorate_domain::ids::TimelineId;
 use quorate_domain::json_u64::JsonU64;
 use std::cmp::Reverse;
+use std::ops::RangeInclusive;
 
 /// What a snapshot that was built from the log lacks, apart from later writes.
 pub const LOG_OMISSIONS: &str =
@@ -36,6 +37,20 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    /// The revisions whose keys can be read from a backup, or from etcd, which is compacted to `compacted`.
+    pub fn readable_revisions(&self, compacted: u64) -> Vec<RangeInclusive<u64>> {
+        let windows = self
+            .windows
+            .iter()
+            .map(|window| window.from_revision.0..=window.to_revision.0.min(self.restores.last_kept_revision(window)));
+        let snapshots = self
+            .snapshots
+            .iter()
+            .filter(|row| row.origin.is_from_member() && !row.discarded && row.unusable_reason().is_none())
+            .filter_map(|row| row.revision.map(|revision| revision.0..=revision.0));
+        windows.chain(snapshots).chain(std::iter::once(compacted..=u64::MAX)).collect()
+    }
+
     /// The open losses in which the cluster's history started over or went back.
     pub fn lost_histories(&self) -> impl Iterator<Item = &DataLoss> {
         self.losses.iter().filter(|loss| loss.kind == DataLossKind::Replaced)

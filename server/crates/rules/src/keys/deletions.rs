@@ -5,7 +5,6 @@
 #[cfg(test)]
 mod tests;
 
-use crate::backups::good_data::Catalog;
 use quorate_domain::Timestamp;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
@@ -274,20 +273,6 @@ impl Deletion {
     fn is_of(&self, name: &str, identity: &str) -> bool {
         self.name == name && self.identity == identity
     }
-}
-
-/// The revisions whose keys can be read from a backup, or from etcd, which is compacted to `compacted`.
-pub fn readable_revisions(compacted: u64, catalog: &Catalog) -> Vec<RangeInclusive<u64>> {
-    let windows = catalog
-        .windows
-        .iter()
-        .map(|window| window.from_revision.0..=window.to_revision.0.min(catalog.restores.last_kept_revision(window)));
-    let snapshots = catalog
-        .snapshots
-        .iter()
-        .filter(|row| row.origin.is_from_member() && !row.discarded && row.unusable_reason().is_none())
-        .filter_map(|row| row.revision.map(|revision| revision.0..=revision.0));
-    windows.chain(snapshots).chain(std::iter::once(compacted..=u64::MAX)).collect()
 }
 
 /// The deletions whose object is in one of the `readable` revisions and has not been restored, newest first.

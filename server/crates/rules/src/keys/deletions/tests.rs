@@ -1,4 +1,5 @@
 use super::*;
+use crate::backups::good_data::Catalog;
 use quorate_domain::backups::continuous::RestoreWindow;
 use quorate_domain::ids::TimelineId;
 
@@ -30,7 +31,7 @@ fn listed_with(record: &FolderRecord, readable: &[RangeInclusive<u64>]) -> Strin
 }
 
 fn listed(record: &FolderRecord) -> String {
-    listed_with(record, &readable_revisions(0, &Catalog::default()))
+    listed_with(record, &Catalog::default().readable_revisions(0))
 }
 
 #[test]
@@ -131,7 +132,7 @@ fn list_needs_a_source_that_has_the_object() {
     let listed_after = |compacted: u64, from: u64, to: u64| {
         let (timeline, from_revision, to_revision) = (TimelineId::from_random([1; 10]), JsonU64(from), JsonU64(to));
         let windows = vec![RestoreWindow { timeline, from_revision, to_revision, from_time: NOW, to_time: NOW }];
-        listed_with(&record, &readable_revisions(compacted, &Catalog { windows, ..Catalog::default() }))
+        listed_with(&record, &Catalog { windows, ..Catalog::default() }.readable_revisions(compacted))
     };
     assert_eq!([listed_after(19, 1, 4), listed_after(20, 1, 5), listed_after(20, 19, 30)], ["a=20"; 3]);
     assert_eq!([listed_after(20, 1, 4), listed_after(20, 20, 30)], [""; 2]);
