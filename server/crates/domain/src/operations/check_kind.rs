@@ -129,6 +129,8 @@ checks! {
         OBJECT_CONFLICT = listed(&[Kind::UndoChanges], "Restore without these objects");
     EncryptionKey = "encryption_key", "encryption key",
         RETIRED_KEY = listed(&[Kind::UndoChanges], "The API servers can decrypt these objects");
+    EncryptedObjects = "encrypted_objects", "encrypted objects",
+        UNCHECKED_OBJECTS = listed(&[Kind::UndoChanges], "Restore these objects unchecked");
     Recreated = "recreated", "recreated objects",
         RECREATED = for_warning(&[Kind::UndoChanges], "replace_recreated", "Replace the recreated objects");
     CaKey = "ca_key", "CA key",

@@ -157,7 +157,7 @@ impl Object {
     }
 
     /// The key of a claim's volume.
-    fn volume(&self, scope: &Scope) -> Option<Key> {
+    pub fn volume(&self, scope: &Scope) -> Option<Key> {
         let json = self.is_claim().then(|| self.json())?;
         let name = json["spec"]["volumeName"].as_str().filter(|name| !name.is_empty())?;
         Some(Key([volumes_folder(scope).as_bytes(), name.as_bytes()].concat()))

@@ -44,6 +44,22 @@ async fn plan(fixture: &Fixture, mut params: Value) -> Result<PlanView, Problem>
     fixture.plan(&Actor::cli(), "undo_changes", params).await
 }
 
+async fn unpassed_checks(fixture: &Fixture, params: Value) -> Vec<String> {
+    let checks = plan(fixture, params).await.unwrap().checks.into_iter();
+    checks.filter(|check| check.verdict != Verdict::Pass).map(|check| check.name).collect()
+}
+
+#[tokio::test]
+async fn encrypted_service_fails_a_check_because_its_address_is_unknown() {
+    let fixture = deleted_shop().await;
+    let service = "/k8s/services/specs/shop/web";
+    fixture.put(NAMESPACE, &object("second", None)).await;
+    fixture.put(service, "k8s:enc:aescbc:v1:one:a").await;
+    fixture.put(NAMESPACE, &object("second", Some("2026-01-02T00:00:00Z"))).await;
+    remove(&fixture, service).await;
+    assert!(unpassed_checks(&fixture, json!({"namespace": "shop"})).await.contains(&"encrypted_objects".into()));
+}
+
 #[tokio::test]
 async fn namespace_returns_by_its_name_alone_and_a_retired_encryption_key_fails_a_check() {
     let fixture = deleted_shop().await;
@@ -59,9 +75,7 @@ async fn namespace_returns_by_its_name_alone_and_a_retired_encryption_key_fails_
 
     let rotated = "/k8s/secrets/kube-system/token";
     fixture.put(rotated, "k8s:enc:aescbc:v1:two:b").await;
-    let mut checks = plan(&fixture, json!({"namespace": "shop"})).await.unwrap().checks;
-    checks.retain(|check| check.verdict == Verdict::Fail);
-    assert_eq!(Vec::from_iter(checks.iter().map(|check| check.name.as_str())), ["encryption_key"]);
+    assert_eq!(unpassed_checks(&fixture, json!({"namespace": "shop"})).await, ["encryption_key"]);
     remove(&fixture, rotated).await;
 
     let reviewed = plan(&fixture, json!({"namespace": "shop"})).await.unwrap();
@@ -71,6 +85,9 @@ async fn namespace_returns_by_its_name_alone_and_a_retired_encryption_key_fails_
         assert_eq!(fixture.value(key).await, Some(object(key, None)));
     }
     assert!(fixture.value(SECRET).await.is_some() && fixture.value(ELSEWHERE).await.is_none());
+
+    remove(&fixture, SETTINGS).await;
+    assert_eq!(unpassed_checks(&fixture, json!({"namespace": "shop"})).await, ["earlier_backup"]);
 }
 
 #[tokio::test]

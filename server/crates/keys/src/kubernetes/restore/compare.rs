@@ -220,8 +220,10 @@ impl<'a> Comparison<'a> {
                 None if other.kind == ScopeKind::Crd && object.record.value.starts_with(PROTOBUF_PREFIX) => {
                     return None;
                 }
-                None => format!("the {other} does not exist; restore it first"),
-                Some(live) if live.is_marked() => format!("the {other} is being deleted; restore it first"),
+                None => format!("the {other} does not exist; restore it, and then repeat this restore"),
+                Some(live) if live.is_marked() => {
+                    format!("the {other} is being deleted; restore it, and then repeat this restore")
+                }
                 Some(_) => {
                     // One such object makes every list of the resource fail.
                     let (_, version) = object.meta.as_ref()?.api_version.rsplit_once('/')?;

@@ -148,7 +148,7 @@ impl State {
     }
 
     /// The resources whose `objects` have an encryption that kube-apiserver seems to have given up. A key rotation
-    /// rewrites every object, so the first objects of the resource show it.
+    /// rewrites every object, so the first objects of the resource show it, or else the first Secrets.
     pub async fn retired_encryption(
         &self,
         client: &MemberClient,
@@ -162,9 +162,15 @@ impl State {
 
         let mut retired = Vec::new();
         for ((resource, encryption), key) in used {
-            let Some(Key(from)) = resource_folder(scope, key.as_bytes()) else { continue };
-            let (end, limit) = (RangeEnd::of_prefix(&from), INITIAL_PAGE_KEYS as i64);
-            let sample = client.range(&Range { from, end, limit, ..Range::default() }, REQUEST_TIMEOUT).await?.pairs;
+            let secrets = encryption.is_some().then(|| Key([scope.prefix.as_bytes(), b"secrets/"].concat()));
+            let mut sample = Vec::new();
+            for Key(from) in [resource_folder(scope, key.as_bytes()), secrets].into_iter().flatten() {
+                let (end, limit) = (RangeEnd::of_prefix(&from), INITIAL_PAGE_KEYS as i64);
+                sample = client.range(&Range { from, end, limit, ..Range::default() }, REQUEST_TIMEOUT).await?.pairs;
+                if !sample.is_empty() {
+                    break;
+                }
+            }
             let is_rewritten = sample.iter().all(|pair| {
                 pair.mod_revision.cast_unsigned() > self.revision && Metadata::encryption(&pair.value) != encryption
             });

@@ -170,8 +170,8 @@ fn custom_resource_needs_a_crd_that_can_read_it() {
 
     assert_eq!(outcomes(&widget, &[crd("v1")]), [Outcome::Recreate]);
     for (live, reason) in [
-        (vec![], "does not exist; restore it first"),
-        (vec![marked(path)], "is being deleted; restore it first"),
+        (vec![], "does not exist; restore it, and then repeat this restore"),
+        (vec![marked(path)], "is being deleted; restore it, and then repeat this restore"),
         (vec![crd("v2")], "no longer has the version v1"),
     ] {
         assert_eq!(outcomes(&widget, &live), [Outcome::Lost(format!("the CRD widgets.example.com {reason}"))]);

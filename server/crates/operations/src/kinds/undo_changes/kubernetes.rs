@@ -13,7 +13,9 @@ use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{Scope, ScopeKind};
-use quorate_domain::operations::acceptance::{EARLIER_BACKUP, OBJECT_CONFLICT, RECREATED, RETIRED_KEY};
+use quorate_domain::operations::acceptance::{
+    EARLIER_BACKUP, OBJECT_CONFLICT, RECREATED, RETIRED_KEY, UNCHECKED_OBJECTS,
+};
 use quorate_domain::operations::format_thousands;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::join_with_and;
@@ -155,7 +157,11 @@ async fn preview(
                 let writes = found.outcomes(scope).into_iter().filter(|(_, outcome)| outcome.is_write());
                 let writes: Vec<&Object> = writes.map(|(object, _)| object).collect();
                 let retired_encryption = found.earlier.retired_encryption(&client, scope, &writes).await?;
-                let is_exact = is_exact && selection.earlier.is_none();
+                // After a first restore, an object can be missing because it was deleted on purpose.
+                let mut outcomes = found.outcomes(scope).into_iter();
+                let is_back =
+                    outcomes.any(|(object, outcome)| *object.key() == scope.key() && outcome == Outcome::Intact);
+                let is_exact = is_exact && selection.earlier.is_none() && !is_back;
                 return Ok(Preview { selection, found, began_at, is_exact, retired_encryption });
             }
             Err(error) => problems += &format!("\n{error}"),
@@ -217,6 +223,20 @@ fn describe_objects(plan: &mut Plan, preview: &Preview) {
         let advice = "Delete the other object first, or create these objects again from their manifests afterwards";
         OBJECT_CONFLICT.failure("", format!("these objects conflict with others:{names}"), advice)
     }));
+    let unchecked = list(&outcomes, |object, outcome| {
+        let can_conflict =
+            object.is_volume() || (outcome.is_write() && (object.is_claim() || object.resource == "services"));
+        (can_conflict && object.is_encrypted()).then(String::new)
+    });
+    plan.checks.extend(unchecked.map(|names| {
+        let advice =
+            "Check with kubectl that their volumes still exist, and that no new Service can have their addresses";
+        UNCHECKED_OBJECTS.failure(
+            "",
+            format!("these objects are encrypted, so conflicts cannot be found:{names}"),
+            advice,
+        )
+    }));
     if !preview.retired_encryption.is_empty() {
         let message =
             format!("the encryption of {} has changed since the source", join_with_and(&preview.retired_encryption));
@@ -229,11 +249,20 @@ fn describe_objects(plan: &mut Plan, preview: &Preview) {
     match kept {
         Some(message) if preview.selection.replace_recreated => plan.notes.push(format!("These {message}")),
         Some(message) => {
-            let advice = "They have a new UID, and may have other content (replace_recreated)";
+            let advice = "Their content can differ from that before the deletion (replace_recreated)";
             plan.checks.push(Check::new(RECREATED.check, "", Verdict::Warn, message, advice));
         }
         None => {}
     }
+    let detached = list(&outcomes, |claim, outcome| {
+        let volume = found.live.objects.get(&claim.volume(scope).filter(|_| *outcome == Outcome::Kept)?)?;
+        Some(format!("its earlier data is on {}", volume.label()))
+    });
+    plan.warnings.extend(detached.map(|names| {
+        Warning::Declared(format!(
+            "These claims were created again. Delete them first to get the earlier ones back:{names}"
+        ))
+    }));
     let replaced =
         list(&outcomes, |object, outcome| (*outcome == Outcome::Replace && !object.is_default()).then(String::new));
     plan.warnings.extend(replaced.map(|names| {
@@ -282,7 +311,7 @@ fn describe_source(plan: &mut Plan, preview: &Preview, is_named: bool) {
             "The objects return as they were in {source}, without their later changes. Objects that were deleted on \
              purpose since then also return"
         );
-        let advice = "Check the objects to recreate. No source is known to have the moment of the deletion";
+        let advice = "Check the objects to recreate";
         plan.checks.push(match is_named {
             true => Check::new(EARLIER_BACKUP.check, "", Verdict::Warn, message, advice),
             false => EARLIER_BACKUP.failure("", message, advice),
