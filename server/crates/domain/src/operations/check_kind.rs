@@ -131,6 +131,8 @@ checks! {
         RETIRED_KEY = listed(&[Kind::UndoChanges], "The API servers can decrypt these objects");
     EncryptedObjects = "encrypted_objects", "encrypted objects",
         UNCHECKED_OBJECTS = listed(&[Kind::UndoChanges], "Restore these objects unchecked");
+    DeletedBefore = "deleted_before", "deleted before",
+        DELETED_BEFORE = for_warning(&[Kind::UndoChanges], "include_deleted_before", "Restore these objects too");
     Recreated = "recreated", "recreated objects",
         RECREATED = for_warning(&[Kind::UndoChanges], "replace_recreated", "Replace the recreated objects");
     CaKey = "ca_key", "CA key",

@@ -5,10 +5,18 @@ use crate::error::CallError;
 use crate::plan::effect::{ClusterTarget, ObjectSelection};
 use crate::planner::Planner;
 use quorate_domain::ClusterId;
+use quorate_domain::backups::continuous::{ChangeRange, KeySelection};
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::kubernetes::Scope;
-use quorate_keys::kubernetes::restore::read::{ReadError, State};
+use quorate_etcd::MemberClient;
+use quorate_keys::kubernetes::restore::read::{ReadError, State, deleted_in};
 use quorate_keys::kubernetes::restore::{Comparison, Object, Outcome, Rules};
+use std::time::Duration;
+use tokio::time::timeout;
 
+/// The revisions before a deletion in which its first objects are searched. A backup may have only the shorter range.
+const LOOKBACK_REVISIONS: [u64; 2] = [2000, 100];
+const LOOKBACK_TIME: Duration = Duration::from_secs(10);
 pub(crate) const ETCD_HISTORY: &str = "etcd's own history";
 
 impl From<ReadError> for CallError {
@@ -66,6 +74,12 @@ impl Planner {
         };
         let (mut earlier, source) = require_intact(scope, state, source)?;
 
+        if selection.include_deleted_before {
+            for object in self.deleted_before(id, &client, selection, &source).await? {
+                earlier.add(scope, object.record)?;
+            }
+        }
+
         let mut live = State::read(&client, scope, 0, None).await?;
         live.add_surroundings(&client, scope, &earlier.objects).await?;
 
@@ -80,6 +94,47 @@ impl Planner {
         }
         Comparison::new(scope, &live.objects, rules.clone()).complete(&mut earlier.objects);
         Ok(FoundObjects { earlier, live, source, is_terminating, rules })
+    }
+
+    /// The objects that were deleted just before their namespace or CRD, as by an uninstall. `source` has the deletion.
+    pub(crate) async fn deleted_before(
+        &self,
+        id: &ClusterId,
+        client: &MemberClient,
+        selection: &ObjectSelection,
+        source: &str,
+    ) -> Result<Vec<Object>, CallError> {
+        let scope = &selection.scope;
+        let Some(JsonU64(end)) = selection.from_revision.filter(|_| selection.earlier.is_none()) else {
+            return Ok(Vec::new());
+        };
+        let starts = LOOKBACK_REVISIONS.map(|revisions| end.saturating_sub(revisions).max(2));
+
+        let mut records = Vec::new();
+        if source == ETCD_HISTORY {
+            let read = timeout(LOOKBACK_TIME, deleted_in(client, scope, starts[0]..end)).await;
+            records = read.map_err(|_| "etcd did not send the changes before the deletion in time")??;
+        } else {
+            for start in starts {
+                let (from_revision, to_revision, prefix) =
+                    (JsonU64(start), JsonU64(end - 1), Some(scope.prefix.clone()));
+                let range = ChangeRange { from_revision, to_revision, prefix, timeline: None, snapshot: None };
+                let roots = std::slice::from_ref(&scope.prefix);
+                let Ok(mut keys) = self.snapshots.changed_keys(id, &range, KeySelection::LastValues, roots).await
+                else {
+                    continue;
+                };
+                while let Some(batch) = keys.next_batch().await? {
+                    let deleted =
+                        batch.into_iter().filter(|key| key.after.is_none() && scope.contains(key.key.as_bytes()));
+                    records.extend(deleted.filter_map(|key| key.before));
+                }
+                break;
+            }
+        }
+
+        let objects = records.into_iter().map(|record| Object::new(scope, record));
+        Ok(objects.filter(|object| !(object.is_marked() || object.is_transient() || object.is_expendable())).collect())
     }
 
     async fn read_backup(&self, id: &ClusterId, selection: &ObjectSelection) -> Result<(State, String), CallError> {

@@ -1,6 +1,6 @@
 //! The restore of a namespace by name. The tests do the controllers' work; the browser's soak tests have real ones.
 
-use super::apply_txn;
+use super::{apply_txn, continuous_backup_fixture};
 use crate::keys_operations::{run_to_completion, start, wait_until_inactive};
 use crate::support::{Fixture, assert_field_error};
 use quorate_core::{Actor, act};
@@ -58,6 +58,39 @@ async fn encrypted_service_fails_a_check_because_its_address_is_unknown() {
     fixture.put(NAMESPACE, &object("second", Some("2026-01-02T00:00:00Z"))).await;
     remove(&fixture, service).await;
     assert!(unpassed_checks(&fixture, json!({"namespace": "shop"})).await.contains(&"encrypted_objects".into()));
+}
+
+#[tokio::test]
+async fn objects_that_were_deleted_just_before_their_namespace_are_named_and_can_be_included() {
+    let fixture = continuous_backup_fixture().await;
+    for key in ["/k8s/namespaces/kube-system", NAMESPACE, SETTINGS] {
+        fixture.put(key, &object(key, None)).await;
+    }
+    // The objects must be older than the shortest range that is searched in a backup.
+    for _ in 0..100 {
+        fixture.put(ELSEWHERE, &object(ELSEWHERE, None)).await;
+    }
+    fixture.put(SETTINGS, &object(SETTINGS, Some("2026-01-01T00:00:00Z"))).await;
+    remove(&fixture, SETTINGS).await;
+    let began = fixture.pitr_put(NAMESPACE, &object(NAMESPACE, Some("2026-01-01T00:00:01Z"))).await.0;
+    fixture.pitr_wait_for_revision(began).await;
+
+    for source in ["etcd's own history", "the continuous backup"] {
+        let reviewed = plan(&fixture, json!({"namespace": "shop"})).await.unwrap();
+        let omitted = reviewed.checks.iter().find(|check| check.name == "deleted_before");
+        assert!(omitted.is_some_and(|check| check.message.ends_with("\nconfigmaps/settings")), "{:?}", reviewed.checks);
+        assert!(reviewed.notes[0].contains(source), "{:?}", reviewed.notes);
+
+        let checks = plan(&fixture, json!({"namespace": "shop", "include_deleted_before": true})).await.unwrap().checks;
+        assert!(
+            checks.iter().any(|check| check.subject == "configmaps" && check.message == "1 to recreate"),
+            "{checks:?}"
+        );
+        if source.starts_with("etcd") {
+            fixture.compact(began).await;
+        }
+    }
+    fixture.console.stop().await;
 }
 
 #[tokio::test]

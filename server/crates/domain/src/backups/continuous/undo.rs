@@ -77,6 +77,9 @@ pub struct UndoChangesParams {
     /// With `namespace` or `crd`, also replace the objects that were created again after the deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace_recreated: bool,
+    /// With `namespace` or `crd`, also restore its objects that were deleted in the 2,000 revisions before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub include_deleted_before: bool,
     /// Key prefix; empty for all keys. With `namespace` or `crd`, the `--etcd-prefix` of Kubernetes, which is detected.
     #[serde(default)]
     pub prefix: Key,

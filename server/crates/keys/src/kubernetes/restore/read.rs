@@ -7,7 +7,7 @@ use crate::{RangeReader, bulk};
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{ObjectPath, Scope, ScopeKind};
 use quorate_etcd::pager::INITIAL_PAGE_KEYS;
-use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
+use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd, WatchEnd, WatchRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -54,6 +54,48 @@ async fn resource_folders(client: &MemberClient, scope: &Scope, revision: u64) -
 
         let folder_end = resource_folder(scope, &last.key).and_then(|folder| folder.prefix_end());
         range.from = folder_end.unwrap_or_else(|| Key(last.key.clone()).successor()).0;
+    }
+}
+
+/// The last intact values of the scope's objects whose deletion began at one of `revisions`, as far as etcd has them.
+/// Returns only when etcd has a later change of any Kubernetes object.
+pub async fn deleted_in(
+    client: &MemberClient,
+    scope: &Scope,
+    mut revisions: std::ops::Range<u64>,
+) -> Result<Vec<KeyRecord>, EtcdError> {
+    let (from, end) = (scope.prefix.0.clone(), RangeEnd::of_prefix(scope.prefix.as_bytes()));
+    let mut deleted = BTreeMap::new();
+    loop {
+        let range = WatchRange {
+            from: from.clone(),
+            end: end.clone(),
+            start: revisions.start.cast_signed(),
+            with_prev_kv: true,
+        };
+        let read = async {
+            let mut watch = client.watch(&range, REQUEST_TIMEOUT).await?;
+            loop {
+                for event in watch.next().await?.events {
+                    if event.pair.mod_revision.cast_unsigned() >= revisions.end {
+                        return Ok(());
+                    }
+                    if !scope.contains(&event.pair.key) {
+                        continue;
+                    }
+                    if !event.deleted && !Metadata::is_marked(&event.pair.value) {
+                        deleted.remove(&event.pair.key);
+                    } else if let Some(previous) = event.previous.filter(|pair| !Metadata::is_marked(&pair.value)) {
+                        deleted.insert(event.pair.key, KeyRecord::from(previous));
+                    }
+                }
+            }
+        };
+        match read.await {
+            Ok(()) => return Ok(deleted.into_values().collect()),
+            Err(WatchEnd::Compacted(oldest)) => revisions.start = oldest.cast_unsigned() + 1,
+            Err(WatchEnd::Broken(error)) => return Err(error),
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{Scope, ScopeKind};
 use quorate_domain::operations::acceptance::{
-    EARLIER_BACKUP, OBJECT_CONFLICT, RECREATED, RETIRED_KEY, UNCHECKED_OBJECTS,
+    DELETED_BEFORE, EARLIER_BACKUP, OBJECT_CONFLICT, RECREATED, RETIRED_KEY, UNCHECKED_OBJECTS,
 };
 use quorate_domain::operations::format_thousands;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
@@ -33,6 +33,8 @@ struct Preview {
     /// Whether the objects are those of the revision just before the deletion began.
     is_exact: bool,
     retired_encryption: Vec<String>,
+    /// The objects that were deleted just before the namespace or CRD, unless they are included.
+    omitted: Result<Vec<Object>, CallError>,
 }
 
 fn validate(params: &UndoChangesParams, scope: &Scope) -> Result<(), PlanError> {
@@ -102,13 +104,20 @@ pub(super) async fn plan(
     let selection = match preview {
         Ok(preview) => {
             describe_objects(&mut plan, &preview);
+            plan.checks.extend(omitted_check(&preview));
             describe_source(&mut plan, &preview, params.snapshot.is_some());
             preview.selection
         }
         Err(reason) => {
             let advice = "Check the name. If you have an older snapshot of this cluster, upload it and set `snapshot`";
             plan.checks.push(Check::new(CheckKind::Keys, "", Verdict::Fail, reason, advice));
-            ObjectSelection { scope, from_revision: None, earlier: None, replace_recreated: false }
+            ObjectSelection {
+                scope,
+                from_revision: None,
+                earlier: None,
+                replace_recreated: false,
+                include_deleted_before: false,
+            }
         }
     };
 
@@ -149,8 +158,14 @@ async fn preview(
 
     let mut problems = String::new();
     for earlier in sources {
-        let replace_recreated = params.replace_recreated;
-        let selection = ObjectSelection { scope: scope.clone(), from_revision: from, earlier, replace_recreated };
+        let UndoChangesParams { replace_recreated, include_deleted_before, .. } = *params;
+        let selection = ObjectSelection {
+            scope: scope.clone(),
+            from_revision: from,
+            earlier,
+            replace_recreated,
+            include_deleted_before,
+        };
         match planner.find_objects(id, &target, &selection).await {
             Ok(found) => {
                 let client = planner.any_voter_client(&target, PROBE_TIMEOUT).await?;
@@ -162,7 +177,11 @@ async fn preview(
                 let is_back =
                     outcomes.any(|(object, outcome)| *object.key() == scope.key() && outcome == Outcome::Intact);
                 let is_exact = is_exact && selection.earlier.is_none() && !is_back;
-                return Ok(Preview { selection, found, began_at, is_exact, retired_encryption });
+                let omitted = match include_deleted_before {
+                    true => Ok(Vec::new()),
+                    false => planner.deleted_before(id, &client, &selection, &found.source).await,
+                };
+                return Ok(Preview { selection, found, began_at, is_exact, retired_encryption, omitted });
             }
             Err(error) => problems += &format!("\n{error}"),
         }
@@ -281,6 +300,20 @@ fn describe_objects(plan: &mut Plan, preview: &Preview) {
     }
     plan.rollback_harm = rollback_harm(scope.kind, &outcomes, has_claims);
     plan.expected_seconds = bulk::estimated_seconds(writes * 3) + WATCH_SECONDS;
+}
+
+fn omitted_check(preview: &Preview) -> Option<Check> {
+    let omitted = match &preview.omitted {
+        Ok(omitted) => {
+            omitted.iter().filter(|object| preview.found.live.objects.get(object.key()).is_none_or(Object::is_marked))
+        }
+        Err(error) => return Some(Check::undecided(CheckKind::Keys, "", "The time before the deletion", error)),
+    };
+    let names = list(&Vec::from_iter(omitted.map(|object| (object, Outcome::Recreate))), |_, _| Some(String::new()))?;
+    let message =
+        format!("these objects were deleted shortly before the {}, and do not return:{names}", preview.selection.scope);
+    let advice = "An uninstall or a GitOps tool deletes the contents first (include_deleted_before)";
+    Some(Check::new(DELETED_BEFORE.check, "", Verdict::Warn, message, advice))
 }
 
 fn rollback_harm(kind: ScopeKind, outcomes: &[(&Object, Outcome)], has_claims: bool) -> Option<String> {

@@ -54,6 +54,7 @@ pub struct ObjectSelection {
     /// `None` for any source that has the revision before the deletion.
     pub earlier: Option<EarlierState>,
     pub replace_recreated: bool,
+    pub include_deleted_before: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -105,6 +105,7 @@ pub(super) fn undo(view: &ClusterView, loss: &DataLoss) -> Params {
         namespace: None,
         crd: None,
         replace_recreated: false,
+        include_deleted_before: false,
         prefix: loss.folder.clone(),
         include_leased: false,
         only_deleted: true,
