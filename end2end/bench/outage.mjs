@@ -58,11 +58,11 @@ async function createCluster({ label, setup, mib }, { api, hosts }) {
 }
 
 /**
- * Gives each measurement the same start: the first host leads, the databases are in the page cache, and no data waits to be written.
+ * Gives each measurement the same start: the first host leads, the databases and WALs are in the page cache, and no data waits to be written.
  * @param {Cluster} cluster
  */
 async function prepare({ etcd }) {
-  await onHosts(HOSTS, `rm -rf /var/lib/etcd/aside-*; cat ${DATABASE} >/dev/null; sync`);
+  await onHosts(HOSTS, `rm -rf /var/lib/etcd/aside-*; cat ${DATABASE} /var/lib/etcd/member/wal/*.wal >/dev/null; sync`);
   await transferLeadership(etcd, etcd[0]);
   await throttle(HOSTS, DISK_MIB_PER_SECOND);
 }
@@ -149,8 +149,9 @@ function recovery(test) {
     const cluster = await createCluster(test, bench);
     await prepare(cluster);
     const pass = await measurePass(await databaseMib(cluster.etcd[0]));
-    // The pass can delay the leader's heartbeats.
-    await transferLeadership(cluster.etcd, cluster.etcd[0]);
+    // The pass can delay the leader's heartbeats, and a machine that trims its cache can evict the database meanwhile.
+    await throttle(HOSTS, 0);
+    await prepare(cluster);
 
     let lostAt = 0;
     // A write to a host without power would wait for its timeout, and so delay the first acknowledged write.
