@@ -114,8 +114,11 @@ async fn soak_restore_opens_without_a_confirmation_unless_a_staged_file_has_chan
     cluster.env.app.restart_with_abort(2 * step("hold") + 1).await;
     cluster.env.post_allowing_crash("/operations", &start_request_body("restore_in_place", &plan)).await;
     cluster.env.app.wait_for_exit(TIMEOUT).await;
+    // Like a faulty disk, this keeps the modification time, so only the comparison of the content can notice it.
     let change_value = "cd /var/lib/etcd/.restore-*/member/snap && offsets=$(grep -abo value-3 db) && \
-                        for at in $offsets; do printf X | dd of=db bs=1 seek=${at%:*} conv=notrunc || exit; done";
+                        modified=$(stat -c %y db) && \
+                        for at in $offsets; do printf X | dd of=db bs=1 seek=${at%:*} conv=notrunc || exit; done && \
+                        touch -d \"$modified\" db";
     cluster.exec(1, change_value).await;
     cluster.env.app.launch_without_abort().await;
 

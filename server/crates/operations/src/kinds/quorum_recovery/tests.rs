@@ -178,6 +178,13 @@ fn recovery_restores_a_copy_and_admits_clients_only_after_confirmation() {
 }
 
 #[test]
+fn each_host_verifies_its_prepared_files_before_it_moves_its_data() {
+    let plan = plan_with_two_survivors();
+    let guards = step(&plan, "set_aside").lanes.iter().map(|lane| to_json(&lane.actions[0]));
+    assert_eq!(guards.filter(|guard| guard.contains("have changed or are missing")).count(), 2);
+}
+
+#[test]
 fn only_the_job_that_runs_the_temporary_etcd_reads_its_unsynced_result() {
     let plan = plan_with_two_survivors();
     let readers = Vec::from_iter(plan.effects().filter(|effect| to_json(effect).contains(WORK_COPY)));

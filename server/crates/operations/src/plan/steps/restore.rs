@@ -27,7 +27,20 @@ pub struct RestoreSpec<'a> {
     pub bump: Option<u64>,
 }
 
-pub(crate) const RESTORE_SCRIPT: &str = include_str!("restore/prepare.sh");
+pub(crate) const RESTORE_SCRIPT: &str =
+    concat!(include_str!("restore/manifest.sh"), include_str!("restore/prepare.sh"));
+
+const CHECK_MANIFEST_SCRIPT: &str = concat!(
+    include_str!("restore/manifest.sh"),
+    r#"current=$(list_files "$1" "$2") && [ "$current" = "$(cat -- "$1/manifest")" ]"#
+);
+
+const REMOVE_MANIFEST_SCRIPT: &str = r#"rm -f -- "$1/manifest" && sync -- "$1""#;
+
+const WRITE_MANIFEST_SCRIPT: &str = concat!(
+    include_str!("restore/manifest.sh"),
+    r#"cd "$1" && list_files . "$2" >manifest.part && sync manifest.part && mv -T manifest.part manifest && sync ."#
+);
 
 /// Moves etcd's WAL files, but no file of others, from $1 to $2. Succeeds if there are none.
 const MOVE_WAL_SCRIPT: &str = "set -eu; [ -d \"$1\" ] || exit 0; \
@@ -53,12 +66,42 @@ fn prepared_dir_in(directory: &str, token: &str) -> String {
     format!("{directory}/.restore-{token}")
 }
 
+/// The file that lists the sizes and modification times of the prepared files.
+fn manifest_path(data_dir: &str, token: &str) -> String {
+    format!("{}/manifest", prepared_dir_in(data_dir, token))
+}
+
+fn manifest_command(script: &str, data_dir: &str, wal_dir: Option<&str>, token: &str) -> [String; 6] {
+    let prepared_dir = prepared_dir_in(data_dir, token);
+    let wal_dir = wal_dir.map(|wal_dir| prepared_dir_in(wal_dir, token)).unwrap_or_default();
+    ["/bin/sh", "-c", script, "sh", prepared_dir.as_str(), wal_dir.as_str()].map(str::to_owned)
+}
+
+fn manifest_guard(data_dir: &str, wal_dir: Option<&str>, token: &str) -> Action {
+    let condition = Condition::succeeds(manifest_command(CHECK_MANIFEST_SCRIPT, data_dir, wal_dir, token));
+    let otherwise = format!(
+        "the restored files in {} have changed or are missing. If a disk is not mounted, mount it and retry. \
+         Otherwise, roll back and plan again",
+        prepared_dir_in(data_dir, token)
+    );
+    Effect::Guard { condition, otherwise }.into()
+}
+
 /// Raises the Raft index of the data that [`RestoreSpec::prepare`] has restored. Its rollback deletes that data.
 pub fn raise_raft_index(data_dir: &str, wal_dir: Option<&str>, token: &str, index: JsonU64) -> ReversibleActions {
     let member = format!("{}/member", prepared_dir_in(data_dir, token));
-    let wal_dir = wal_dir.map_or_else(|| format!("{member}/wal"), |wal_dir| prepared_dir_in(wal_dir, token));
-    let raise = SnapshotWork::RaiseRaftIndex { snap_dir: format!("{member}/snap"), wal_dir, index };
-    ReversibleActions { actions: vec![Effect::Snapshot(raise).into()], undo: Vec::new() }
+    let wal = wal_dir.map_or_else(|| format!("{member}/wal"), |wal_dir| prepared_dir_in(wal_dir, token));
+    let raise = SnapshotWork::RaiseRaftIndex { snap_dir: format!("{member}/snap"), wal_dir: wal, index };
+
+    // There is no manifest while the files change, so that a retry accepts the writes of an interrupted attempt.
+    let run = |script: &str| Action::from(Run::new(manifest_command(script, data_dir, wal_dir, token)));
+    let actions = vec![
+        manifest_guard(data_dir, wal_dir, token).unless(Condition::absent(&manifest_path(data_dir, token))),
+        run(REMOVE_MANIFEST_SCRIPT),
+        Effect::Snapshot(raise).into(),
+        run(WRITE_MANIFEST_SCRIPT),
+    ];
+    ReversibleActions { actions, undo: Vec::new() }
 }
 
 impl RestoreSpec<'_> {
@@ -174,6 +217,11 @@ impl RestoreSpec<'_> {
         Run::new(argv)
     }
 
+    /// Fails if a prepared file was written, added or removed since the last step that prepares the data.
+    pub fn verify_prepared(&self) -> ReversibleActions {
+        ReversibleActions { actions: vec![manifest_guard(self.data_dir, self.wal_dir, self.token)], undo: Vec::new() }
+    }
+
     /// Moves a stopped member's data aside. The rollback moves it back.
     pub fn set_aside(&self) -> ReversibleActions {
         let (member, aside) = (format!("{}/member", self.data_dir), self.old_data_dir());
@@ -221,10 +269,11 @@ impl RestoreSpec<'_> {
         let remove_if_empty = |path: &str| {
             Action::from(Run::new(["rmdir", "--ignore-fail-on-non-empty", path])).unless(Condition::absent(path))
         };
-        let remove_database = Action::from(Run::new(["rm", "-f", &self.database_path()]));
+        let manifest = manifest_path(self.data_dir, self.token);
+        let remove_files = Action::from(Run::new(["rm", "-f", &self.database_path(), &manifest]));
         let remove_empty_dirs =
             std::iter::once(self.prepared_dir()).chain(self.prepared_wal_dir()).map(|path| remove_if_empty(&path));
-        std::iter::once(remove_database).chain(remove_empty_dirs).collect()
+        std::iter::once(remove_files).chain(remove_empty_dirs).collect()
     }
 }
 

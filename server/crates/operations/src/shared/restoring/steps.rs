@@ -105,7 +105,7 @@ impl RestorePlanBuilder<'_> {
     pub fn swap_data_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         steps.push(self.step_per_member("set_aside", "Move the existing data aside", |restore| {
-            restore.lane(restore.spec.set_aside())
+            restore.lane(restore.spec.verify_prepared().then(restore.spec.set_aside()))
         }));
         steps.push(self.step_per_member("place", "Move the restored data into place", |restore| {
             restore.lane(restore.spec.move_into_place())

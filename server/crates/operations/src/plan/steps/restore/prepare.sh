@@ -14,5 +14,6 @@ chown -R -- "$owner" "$part" ${wal:+"$wal"}
 # SELinux does not let restorecon inherit the job's output file.
 if command -v restorecon >/dev/null 2>&1; then restorecon -R -- "$part" ${wal:+"$wal"} >/dev/null 2>&1 || { echo "restorecon failed on $part"; exit 1; }; fi
 
+list_files "$part" "$wal" >"$part/manifest"
 find "$part" ${wal:+"$wal"} -exec sync -- {} +
 mv -T -- "$part" "$ready"

@@ -3,6 +3,7 @@
 use super::*;
 use quorate_domain::SnapshotId;
 use quorate_domain::json_u64::JsonU64;
+use std::os::unix::fs::MetadataExt;
 
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
@@ -86,6 +87,47 @@ fn repeated_job_keeps_the_data_that_it_has_prepared() {
     let arguments = ["-c", RESTORE_SCRIPT, "sh", "part", "ready", "wal", "0:0", "false"];
     let status = std::process::Command::new("sh").args(arguments).current_dir(dir.path()).status().expect("sh runs");
     assert!(status.success() && dir.path().join("wal").exists());
+}
+
+#[test]
+fn changed_prepared_file_fails_the_guard_unless_the_raft_index_step_has_written_it() {
+    const FAKE_ETCDUTL: &str = r#"mkdir -p "$1/member/snap" "$2" && echo old >"$1/member/snap/db" &&
+        echo old >"$2/0.wal" && touch -d yesterday "$1/member/snap/db" "$2/0.wal""#;
+    let passes = |action: &Action| {
+        let Effect::Guard { condition: Condition::Succeeds { argv }, .. } = &action.effect else { panic!("a guard") };
+        std::process::Command::new(&argv[0]).args(&argv[1..]).status().expect("runs").success()
+    };
+
+    for (has_wal_dir, changes_wal) in [(false, false), (false, true), (true, true)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (data, metadata) = (dir.path().to_str().expect("text"), dir.path().metadata().expect("metadata"));
+        let (owner, wal_dir) = (format!("{}:{}", metadata.uid(), metadata.gid()), format!("{data}/wal"));
+        let wal_dir = has_wal_dir.then_some(wal_dir.as_str());
+        let spec = RestoreSpec { data_dir: data, wal_dir, owner: &owner, ..spec(None, None) };
+
+        let wal_in = |prepared: &str| spec.prepared_wal_dir().unwrap_or_else(|| format!("{prepared}/member/wal"));
+        let part = format!("{}.part", spec.prepared_dir());
+        let wrapper = ["sh", "-c", FAKE_ETCDUTL, "sh", part.as_str(), wal_in(&part).as_str()].map(str::to_owned);
+        run(&spec.prepare_through(&wrapper, "db", 60).actions);
+
+        let guard = spec.verify_prepared().actions.remove(0);
+        let raise = raise_raft_index(data, wal_dir, spec.token, JsonU64(7)).actions;
+        assert!(passes(&guard) && passes(&raise[0]));
+
+        let wal = format!("{}/0.wal", wal_in(&spec.prepared_dir()));
+        std::fs::write(if changes_wal { wal } else { spec.prepared_database_path() }, "new\n").expect("written");
+        assert!(!passes(&guard) && !passes(&raise[0]), "the size is the same");
+
+        run(&raise[1..2]);
+        assert!(!passes(&guard), "a missing manifest proves nothing");
+        run(&raise[..2]);
+        run(&raise[3..]);
+        assert!(passes(&guard));
+
+        run(&spec.move_into_place().actions);
+        run(&spec.clean_up());
+        assert!(!std::path::Path::new(&spec.prepared_dir()).exists());
+    }
 }
 
 #[test]
