@@ -158,8 +158,11 @@ test("a restore continues after the console is killed halfway @soak", async ({ c
 
   try {
     expect(await site.objects.find(shop.paths.deployment), "the console was killed too late").toBeUndefined();
-    // Controllers use the interruption to create their own objects in the active namespace.
-    await site.objects.waitFor(shop.paths.account);
+    // A controller uses the interruption to create the default account, but gives up if admission still sees the deletion.
+    await until("a new default account", 60, async () => {
+      const { status } = await site.objects.call("POST", `${shop.paths.namespace}/serviceaccounts`, { metadata: { name: "default" } });
+      return status === 201 || status === 409;
+    });
   } finally {
     await server.start();
   }
