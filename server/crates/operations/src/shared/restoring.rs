@@ -226,7 +226,7 @@ pub(crate) fn clients_warning(record: &ClusterRecord) -> Warning {
 pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
     bump.number().map(|number| {
         format!(
-            "The revision is bumped by {} above the snapshot's, so that watchers resynchronize.",
+            "The revision is bumped by {} above that of the restored data, so that watchers resynchronize.",
             format_thousands(number.0)
         )
     })
@@ -235,8 +235,8 @@ pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
 pub(crate) fn bump_warning(bump: RevisionBump) -> Option<Warning> {
     bump.number().is_none().then(|| {
         Warning::Risk(
-            "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
-         keys, or they will silently miss changes."
+            "No revision bump: the cluster continues from the revision of the restored data. Restart all clients that \
+             watch keys, or they will silently miss changes."
                 .to_owned(),
         )
     })

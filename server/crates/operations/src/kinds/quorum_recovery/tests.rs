@@ -254,6 +254,12 @@ fn plan_names_the_force_new_cluster_bugs_in_the_temporary_etcd_version() {
 }
 
 #[test]
+fn bump_note_of_a_recovery_from_a_member_names_no_snapshot() {
+    let note = sample_plan().notes.into_iter().find(|note| note.contains("bumped by")).expect("a note");
+    assert!(!note.contains("snapshot"), "{note}");
+}
+
+#[test]
 fn two_surviving_members_are_both_restored_from_the_longest_wal() {
     let plan = plan_with_two_survivors();
     assert!(plan.can_start(), "{:?}", plan.checks);
