@@ -10,12 +10,13 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::kubernetes::Scope;
 use quorate_etcd::MemberClient;
 use quorate_keys::kubernetes::restore::read::{ReadError, State, deleted_in};
-use quorate_keys::kubernetes::restore::{Comparison, Object, Outcome, Rules};
+use quorate_keys::kubernetes::restore::{Comparison, Object, Objects, Outcome, Rules};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The revisions before a deletion in which its first objects are searched. A backup may have only the shorter range.
-const LOOKBACK_REVISIONS: [u64; 2] = [2000, 100];
+/// The revisions before a deletion in which its first objects are searched. A shorter range is read if the backup lacks
+/// the longer one, or has no value for an object because that range also created it.
+const LOOKBACK_REVISIONS: [u64; 5] = [2000, 500, 125, 30, 8];
 const LOOKBACK_TIME: Duration = Duration::from_secs(10);
 pub(crate) const ETCD_HISTORY: &str = "etcd's own history";
 
@@ -109,32 +110,39 @@ impl Planner {
             return Ok(Vec::new());
         };
         let starts = LOOKBACK_REVISIONS.map(|revisions| end.saturating_sub(revisions).max(2));
+        let is_wanted = |object: &Object| !(object.is_marked() || object.is_transient() || object.is_expendable());
 
-        let mut records = Vec::new();
         if source == ETCD_HISTORY {
             let read = timeout(LOOKBACK_TIME, deleted_in(client, scope, starts[0]..end)).await;
-            records = read.map_err(|_| "etcd did not send the changes before the deletion in time")??;
-        } else {
-            for start in starts {
-                let (from_revision, to_revision, prefix) =
-                    (JsonU64(start), JsonU64(end - 1), Some(scope.prefix.clone()));
-                let range = ChangeRange { from_revision, to_revision, prefix, timeline: None, snapshot: None };
-                let roots = std::slice::from_ref(&scope.prefix);
-                let Ok(mut keys) = self.snapshots.changed_keys(id, &range, KeySelection::LastValues, roots).await
-                else {
-                    continue;
-                };
-                while let Some(batch) = keys.next_batch().await? {
-                    let deleted =
-                        batch.into_iter().filter(|key| key.after.is_none() && scope.contains(key.key.as_bytes()));
-                    records.extend(deleted.filter_map(|key| key.before));
+            let records = read.map_err(|_| "etcd did not send the changes before the deletion in time")??;
+            return Ok(records.into_iter().map(|record| Object::new(scope, record)).filter(is_wanted).collect());
+        }
+
+        let mut objects = Objects::new();
+        for start in starts {
+            let (from_revision, to_revision, prefix) = (JsonU64(start), JsonU64(end - 1), Some(scope.prefix.clone()));
+            let range = ChangeRange { from_revision, to_revision, prefix, timeline: None, snapshot: None };
+            let roots = std::slice::from_ref(&scope.prefix);
+            let Ok(mut keys) = self.snapshots.changed_keys(id, &range, KeySelection::LastValues, roots).await else {
+                continue;
+            };
+
+            let mut is_complete = true;
+            while let Some(batch) = keys.next_batch().await? {
+                for key in batch.into_iter().filter(|key| key.after.is_none() && scope.contains(key.key.as_bytes())) {
+                    let object = Object::new(scope, key.before.clone().unwrap_or_else(|| key.key_record()));
+                    if is_wanted(&object) && key.before.is_some() {
+                        objects.insert(key.key, object);
+                    } else if is_wanted(&object) {
+                        is_complete = false;
+                    }
                 }
+            }
+            if is_complete {
                 break;
             }
         }
-
-        let objects = records.into_iter().map(|record| Object::new(scope, record));
-        Ok(objects.filter(|object| !(object.is_marked() || object.is_transient() || object.is_expendable())).collect())
+        Ok(objects.into_values().collect())
     }
 
     async fn read_backup(&self, id: &ClusterId, selection: &ObjectSelection) -> Result<(State, String), CallError> {

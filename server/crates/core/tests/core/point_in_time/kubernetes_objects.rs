@@ -67,7 +67,7 @@ async fn objects_that_were_deleted_just_before_their_namespace_are_named_and_can
         fixture.put(key, &object(key, None)).await;
     }
     // The objects must be older than the shortest range that is searched in a backup.
-    for _ in 0..100 {
+    for _ in 0..8 {
         fixture.put(ELSEWHERE, &object(ELSEWHERE, None)).await;
     }
     fixture.put(SETTINGS, &object(SETTINGS, Some("2026-01-01T00:00:00Z"))).await;
