@@ -101,7 +101,7 @@ pub(super) fn member_check(
         }
         MemberDisposition::Unfenced(_, reason) => {
             let advice = "Make sure that the host is powered off or isolated from the other members and from clients, then \
-             confirm this";
+             confirm this (`unfenced`)";
             Check::new(CheckKind::Fenced, name, Verdict::Fail, reason, advice)
         }
         MemberDisposition::Unknown => Check::new(

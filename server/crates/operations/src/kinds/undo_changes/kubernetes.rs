@@ -268,7 +268,7 @@ fn describe_objects(plan: &mut Plan, preview: &Preview) {
     match kept {
         Some(message) if preview.selection.replace_recreated => plan.notes.push(format!("These {message}")),
         Some(message) => {
-            let advice = "Their content can differ from that before the deletion (replace_recreated)";
+            let advice = "Their content can differ from that before the deletion (`replace_recreated`)";
             plan.checks.push(Check::new(RECREATED.check, "", Verdict::Warn, message, advice));
         }
         None => {}
@@ -312,7 +312,7 @@ fn omitted_check(preview: &Preview) -> Option<Check> {
     let names = list(&Vec::from_iter(omitted.map(|object| (object, Outcome::Recreate))), |_, _| Some(String::new()))?;
     let message =
         format!("these objects were deleted shortly before the {}, and do not return:{names}", preview.selection.scope);
-    let advice = "An uninstall or a GitOps tool deletes the contents first (include_deleted_before)";
+    let advice = "An uninstall or a GitOps tool deletes the contents first (`include_deleted_before`)";
     Some(Check::new(DELETED_BEFORE.check, "", Verdict::Warn, message, advice))
 }
 
