@@ -170,7 +170,7 @@ test("a restore continues after the console is killed halfway @soak", async ({ c
   await shop.expectRestored();
 });
 
-test("a taken Service address fails a check, and a deleted volume is named @soak", async ({ site }) => {
+test("a taken Service address fails a check, and a deleted volume is named @soak", async ({ page, console: server, site }) => {
   const { objects } = site;
   const shop = await site.createShop("shop-conflict");
   const [claim, volume] = [`${shop.paths.namespace}/persistentvolumeclaims/scratch`, `/api/v1/persistentvolumes/${shop.name}-scratch`];
@@ -190,7 +190,15 @@ test("a taken Service address fails a check, and a deleted volume is named @soak
   expect(textOf(failed(plan))).toContain(clusterIP);
   expect(plan.warnings.join("\n")).toContain("scratch");
 
-  await site.restore({ namespace: shop.name, accept: ["object_conflict"] });
+  await logIn(page, server.logins.admin);
+  await open(page, `/clusters/${site.cluster}/backups`);
+  await page.getByRole("row", { name: shop.name }).getByRole("link", { name: "Restore…" }).click();
+  const accept = page.getByRole("button", { name: "Restore without these objects" });
+  await expect(accept).toBeVisible();
+  await shotsWideAndNarrow(page, "kubernetes-restore-conflict");
+  await accept.click();
+  await page.getByRole("button", { name: "Restore", exact: true }).click();
+  await expectOutcome(page.locator(".note-title", { hasText: /^Done$/ }), 60_000);
   await shop.expectRestored();
   expect((await objects.find(`/apis/networking.k8s.io/v1/ipaddresses/${clusterIP}`))?.spec.parentRef.name).toBe("successor");
 });
