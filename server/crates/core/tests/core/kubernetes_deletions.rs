@@ -4,9 +4,11 @@ use crate::support::{Fixture, actor};
 use quorate_core::Actor;
 use quorate_domain::Role;
 use quorate_domain::auth::key_rules::KeyRule;
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{DeletedScope, Scope, ScopeKind};
 use quorate_domain::operations::plan::Verdict;
+use quorate_keys::kubernetes::restore::read::find_mark;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
 use serde_json::json;
 
@@ -125,6 +127,23 @@ async fn deletion_while_the_console_is_stopped_is_exact_unless_it_was_compacted(
         ["namespace gone from 6", "namespace recent at 9, terminating", "namespace stuck from 6, terminating"];
     assert_eq!(list, expected);
     fixture.console.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mark_is_found_in_the_history_unless_the_revision_before_it_is_compacted() {
+    let shop = namespace("shop");
+    let etcd = kubernetes(&[&shop]).await;
+    let client = etcd.client(0);
+    let find = async |end| find_mark(&client, &shop, 3..end).await.unwrap().map(|(revision, _)| revision);
+    assert_eq!(find(4).await, None);
+
+    mark(&etcd, &shop).await;
+    mark(&etcd, &shop).await;
+    remove(&etcd, &shop).await;
+    assert_eq!([find(5).await, find(6).await, find(7).await], [Some(4); 3]);
+
+    client.compact(JsonU64(4), CALL_TIMEOUT).await.unwrap();
+    assert_eq!(find(7).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use super::{Object, Objects};
 use crate::files::KeyRecord;
 use crate::kubernetes::Metadata;
 use crate::{RangeReader, bulk};
+use quorate_domain::Timestamp;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{ObjectPath, Scope, ScopeKind};
 use quorate_etcd::pager::INITIAL_PAGE_KEYS;
@@ -55,6 +56,28 @@ async fn resource_folders(client: &MemberClient, scope: &Scope, revision: u64) -
         let folder_end = resource_folder(scope, &last.key).and_then(|folder| folder.prefix_end());
         range.from = folder_end.unwrap_or_else(|| Key(last.key.clone()).successor()).0;
     }
+}
+
+/// Bisects etcd's history for the revision that marked the Namespace or CRD, and returns it with the mark's time.
+pub async fn find_mark(
+    client: &MemberClient,
+    scope: &Scope,
+    revisions: std::ops::Range<u64>,
+) -> Result<Option<(u64, Timestamp)>, EtcdError> {
+    let (mut low, mut high) = (revisions.start, revisions.end);
+    let (mut follows_intact, mut mark) = (false, None);
+    while low < high {
+        let middle = low.midpoint(high);
+        let range = Range { revision: middle.cast_signed(), ..Range::single(scope.key().0) };
+        match client.range(&range, REQUEST_TIMEOUT).await {
+            Err(error) if error.is_compacted() => (low, follows_intact) = (middle + 1, false),
+            reply => match reply?.pairs.first().and_then(|pair| Metadata::of(&pair.value)) {
+                Some(Metadata { deleted_at: None, .. }) => (low, follows_intact) = (middle + 1, true),
+                metadata => (high, mark) = (middle, metadata.and_then(|metadata| metadata.deleted_at)),
+            },
+        }
+    }
+    Ok(mark.filter(|_| follows_intact).map(|at| (high, at)))
 }
 
 /// The last intact values of the scope's objects whose deletion began at one of `revisions`, as far as etcd has them.

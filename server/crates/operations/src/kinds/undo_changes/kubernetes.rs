@@ -19,6 +19,7 @@ use quorate_domain::operations::acceptance::{
 use quorate_domain::operations::format_thousands;
 use quorate_domain::operations::plan::{Check, CheckKind, Verdict};
 use quorate_domain::plural::join_with_and;
+use quorate_keys::kubernetes::restore::read::find_mark;
 use quorate_keys::kubernetes::restore::{Object, Outcome};
 use std::collections::BTreeMap;
 use tokio::time::timeout;
@@ -139,10 +140,18 @@ async fn preview(
 ) -> Result<Preview, CallError> {
     let (id, target) = (&record.id, ClusterTarget::from(record));
     let last = planner.clusters.last_deletion(id, scope).await?;
-    let from = params.from_revision.or(last.as_ref().map(|last| last.from_revision));
-    let began_at = last.filter(|last| last.exact && Some(last.from_revision) == from).map(|last| last.at);
-    let is_exact = params.from_revision.is_some() || began_at.is_some();
+    let mut from = params.from_revision.or(last.as_ref().map(|last| last.from_revision));
+    let mut began_at = last.filter(|last| last.exact && Some(last.from_revision) == from).map(|last| last.at);
     let next = planner.revision(&target).await? + 1;
+
+    // The console's watch skips a long backlog, such as the deletion of a large namespace during a restart.
+    if params.from_revision.is_none() && began_at.is_none() {
+        let client = planner.any_voter_client(&target, PROBE_TIMEOUT).await?;
+        if let Some((revision, at)) = find_mark(&client, scope, from.map_or(2, |from| from.0).max(2) - 1..next).await? {
+            (from, began_at) = (Some(JsonU64(revision)), Some(at));
+        }
+    }
+    let is_exact = params.from_revision.is_some() || began_at.is_some();
     if let Some(from) = from.filter(|from| from.0 > next) {
         return Err(format!("{} has not reached revision {from}", record.name).into());
     }
