@@ -257,6 +257,8 @@ async function measure(source, pairs) {
   const afterDeletion = (restore) => async () => {
     await restartConsole();
     await api.healthy("bench", 1);
+    // This starts the console's watch, which a console that has been running already has.
+    await api.list(`/clusters/${cluster}/kubernetes/deletions`);
     const mark = await deleteNamespace(etcd.client, pairs);
     await until("the deletion in the console's list", 120, async () => {
       const deletions = await api.list(`/clusters/${cluster}/kubernetes/deletions`);
