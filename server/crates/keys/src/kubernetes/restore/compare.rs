@@ -4,6 +4,7 @@ use super::{Object, Objects};
 use crate::kubernetes::PROTOBUF_PREFIX;
 use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{Scope, ScopeKind};
+use regex::bytes::Regex;
 use serde_json::Value as Json;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,14 +79,30 @@ fn items(list: &Json) -> impl Iterator<Item = &Json> {
     list.as_array().into_iter().flatten()
 }
 
-fn service_addresses(service: &Object) -> Vec<String> {
+/// The cluster IPs and the node ports of a Service.
+fn ips_and_ports(service: &Object) -> (BTreeSet<String>, Vec<u64>) {
     let spec = &service.json()["spec"];
     let ips = items(&spec["clusterIPs"]).chain([&spec["clusterIP"]]).filter_map(Json::as_str);
     let ports = items(&spec["ports"]).map(|port| &port["nodePort"]).chain([&spec["healthCheckNodePort"]]);
+    let ips = ips.filter(|ip| !matches!(*ip, "" | "None")).map(str::to_owned);
+    (ips.collect(), ports.filter_map(Json::as_u64).filter(|port| *port > 0).collect())
+}
 
-    let ips = ips.filter(|ip| !matches!(*ip, "" | "None")).map(|ip| format!("address {}", Key::raw(ip)));
-    let ports = ports.filter_map(Json::as_u64).filter(|port| *port > 0).map(|port| format!("node port {port}"));
-    ips.chain(ports).collect()
+fn service_addresses(service: &Object) -> Vec<String> {
+    let (ips, ports) = ips_and_ports(service);
+    let ips = ips.iter().map(|ip| format!("address {}", Key::raw(ip)));
+    ips.chain(ports.iter().map(|port| format!("node port {port}"))).collect()
+}
+
+/// Matches the stored value of every Service that can conflict with one of `services`, so that the others need not be
+/// decoded. Each encoding has the addresses and the type as text.
+pub(super) fn conflict_pattern(services: &[&Object]) -> Option<Regex> {
+    let mut texts = BTreeSet::new();
+    for (ips, ports) in services.iter().map(|service| ips_and_ports(service)) {
+        texts.extend(ips.iter().map(|ip| regex::escape(ip)));
+        texts.extend((!ports.is_empty()).then(|| "NodePort|LoadBalancer".to_owned()));
+    }
+    Regex::new(&Vec::from_iter(texts).join("|")).ok()
 }
 
 impl<'a> Comparison<'a> {

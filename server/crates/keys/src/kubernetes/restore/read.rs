@@ -1,5 +1,6 @@
 //! Reads the objects of a namespace or CRD from etcd.
 
+use super::compare::conflict_pattern;
 use super::{Object, Objects};
 use crate::files::KeyRecord;
 use crate::kubernetes::Metadata;
@@ -9,6 +10,7 @@ use quorate_domain::keys::Key;
 use quorate_domain::keys::kubernetes::{ObjectPath, Scope, ScopeKind};
 use quorate_etcd::pager::INITIAL_PAGE_KEYS;
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd, WatchEnd, WatchRange};
+use regex::bytes::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -156,7 +158,7 @@ impl State {
         if let (ScopeKind::Crd, Some((plural, group))) = (scope.kind, scope.name.split_once('.')) {
             folders.push([scope.prefix.as_bytes(), format!("{group}/{plural}/").as_bytes()].concat());
         }
-        state.read_folders(client, scope, folders).await?;
+        state.read_folders(client, scope, folders, None).await?;
         state.objects.retain(|key, _| scope.contains(key.as_bytes()) || *key == scope.key());
 
         let volumes = state.objects.values().filter_map(|claim| claim.volume(scope)).collect();
@@ -164,7 +166,7 @@ impl State {
         Ok(state)
     }
 
-    /// Adds what decides whether `earlier` can return: their volumes, other namespaces and CRDs, and all Services.
+    /// Adds what decides whether `earlier` can return: their volumes, other namespaces and CRDs, and rival Services.
     pub async fn add_surroundings(
         &mut self,
         client: &MemberClient,
@@ -180,9 +182,11 @@ impl State {
 
         let is_missing =
             |object: &&Object| self.objects.get(object.key()).is_none_or(|live| !live.is_version_of(object));
-        let service = earlier.values().filter(|object| object.resource == "services").find(is_missing);
-        let services = service.and_then(|service| resource_folder(scope, service.key().as_bytes()));
-        self.read_folders(client, scope, Vec::from_iter(services.map(|folder| folder.0))).await
+        let services =
+            Vec::from_iter(earlier.values().filter(|object| object.resource == "services").filter(is_missing));
+        let folder = services.first().and_then(|service| resource_folder(scope, service.key().as_bytes()));
+        self.read_folders(client, scope, Vec::from_iter(folder.map(|folder| folder.0)), conflict_pattern(&services))
+            .await
     }
 
     async fn read_folders(
@@ -190,13 +194,16 @@ impl State {
         client: &MemberClient,
         scope: &Scope,
         folders: Vec<Vec<u8>>,
+        pattern: Option<Regex>,
     ) -> Result<(), ReadError> {
         let ranges = folders.into_iter().map(|folder| (folder.clone(), Key(folder).prefix_end().map(|end| end.0)));
         let mut reader = RangeReader::new(ranges.collect(), Some(self.revision), false);
         while !reader.is_done() {
             let page = reader.fetch_page(client, REQUEST_TIMEOUT).await?;
             reader.advance(&page);
-            page.pairs.into_iter().try_for_each(|pair| self.add(scope, pair.into()))?;
+            let mut pairs =
+                page.pairs.into_iter().filter(|pair| pattern.as_ref().is_none_or(|it| it.is_match(&pair.value)));
+            pairs.try_for_each(|pair| self.add(scope, pair.into()))?;
         }
         Ok(())
     }

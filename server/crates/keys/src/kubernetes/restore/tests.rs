@@ -160,6 +160,10 @@ fn service_conflicts_with_another_that_has_its_address_or_node_port() {
         Outcome::Recreate,
     ];
     assert_eq!(outcomes(&earlier, &live), expected);
+
+    let is_rival = |own: &Object, value: &[u8]| compare::conflict_pattern(&[own]).unwrap().is_match(value);
+    assert!(is_rival(&earlier[0], &live[0].record.value) && !is_rival(&earlier[1], &live[0].record.value));
+    assert!(is_rival(&earlier[1], b"k8s\0\xff\x08NodePort") && !is_rival(&earlier[0], b"k8s\0\xff\x08NodePort"));
 }
 
 #[test]
